@@ -103,7 +103,18 @@ const SOCKETS: &[&str] = &[
 
 /// Crates whose results depend only on their arguments, and the crates that each may use.
 const PURE: &[(&str, &[&str])] = &[
-    ("node/queue/mail", &["idna", "psl", "serde", "thiserror"]),
+    (
+        "node/queue/mail",
+        &[
+            "idna",
+            "ipnet",
+            "jiff",
+            "psl",
+            "serde",
+            "strum",
+            "thiserror",
+        ],
+    ),
     (
         "node/queue/smtp",
         &["holdfast-mail", "base64", "idna", "memchr", "thiserror"],
@@ -119,6 +130,7 @@ const PURE: &[(&str, &[&str])] = &[
             "quick-xml",
             "serde",
             "serde_json",
+            "strum",
             "thiserror",
             "zip",
         ],
@@ -144,7 +156,14 @@ const PURE: &[(&str, &[&str])] = &[
     ),
     (
         "node/queue/ledger",
-        &["holdfast-mail", "holdfast-proto", "prost", "thiserror"],
+        &[
+            "holdfast-mail",
+            "holdfast-proto",
+            "jiff",
+            "prost",
+            "strum",
+            "thiserror",
+        ],
     ),
 ];
 
@@ -154,6 +173,9 @@ const WORLD: &[&str] = &[
     "futures",
     "Instant",
     "SystemTime",
+    "Timestamp::now",
+    "Zoned",
+    "jiff::tz",
     "rand",
     "getrandom",
     "RandomState",

@@ -4,8 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
@@ -77,17 +76,8 @@ impl OperatorIdentity {
 
 /// A PEM block (RFC 7468).
 pub fn block(label: &str, der: &[u8]) -> String {
-    let text = STANDARD.encode(der);
-    let mut block = format!("-----BEGIN {label}-----\n");
-    let mut rest = &text[..];
-    while !rest.is_empty() {
-        let (line, more) = rest.split_at(rest.len().min(64));
-        block.push_str(line);
-        block.push('\n');
-        rest = more;
-    }
-    block.push_str(&format!("-----END {label}-----\n"));
-    block
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    pem::encode_config(&Pem::new(label, der), config)
 }
 
 #[cfg(test)]

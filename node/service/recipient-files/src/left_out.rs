@@ -13,13 +13,15 @@ const SHOWN_MAX: usize = 60;
 const RUNS_MAX: usize = 8;
 
 /// Why a line, or an address in it, was left out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Why {
     NoAddress,
     OtherDomain,
     /// A name without a domain, in a file that is no list of names.
     NameOnly,
     /// A name without a domain, in a column that may have mailboxes or only logins.
+    #[strum(serialize = "name_only")]
     MayBeMailbox,
     /// The title of a column, which looks like a name.
     Title,
@@ -42,20 +44,7 @@ impl Why {
     /// The word that programs read.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::NoAddress => "no_address",
-            Self::OtherDomain => "other_domain",
-            Self::NameOnly | Self::MayBeMailbox => "name_only",
-            Self::Title => "title",
-            Self::Comment => "comment",
-            Self::Refused => "refused",
-            Self::NotForMail => "not_for_mail",
-            Self::Pattern => "pattern",
-            Self::CutOff => "cut_off",
-            Self::Escaped => "escaped",
-            Self::Invalid => "invalid",
-            Self::AliasTarget => "alias_target",
-        }
+        self.into()
     }
 
     /// Describes such lines. The text follows their count, as in "2 lines without an address".

@@ -44,7 +44,8 @@ pub(crate) struct Doctor {
     server: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 enum Verdict {
     Ok,
     Warn,
@@ -53,11 +54,7 @@ enum Verdict {
 
 impl Verdict {
     fn word(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Warn => "warn",
-            Self::Fault => "fault",
-        }
+        self.into()
     }
 }
 

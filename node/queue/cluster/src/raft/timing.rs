@@ -21,8 +21,11 @@ pub const SNAPSHOT_EVERY: u64 = 20_000;
 const LATE_MS_MAX: u64 = 400;
 
 /// The distance between the nodes. It sets all Raft timers at once, so that they always match.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum WanProfile {
     /// One site: round trips of a few milliseconds.
     Lan,
@@ -36,11 +39,7 @@ pub enum WanProfile {
 impl WanProfile {
     /// The profile's name in the configuration file.
     pub(crate) fn word(self) -> &'static str {
-        match self {
-            Self::Lan => "lan",
-            Self::Regional => "regional",
-            Self::Global => "global",
-        }
+        self.into()
     }
 
     /// Milliseconds: heartbeat interval, shortest election time-out, longest election time-out.

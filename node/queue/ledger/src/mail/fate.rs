@@ -12,7 +12,8 @@ use holdfast_proto::ledger as proto;
 
 use crate::level;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum State {
     /// Waits for delivery.
     Queued,
@@ -50,16 +51,7 @@ impl State {
     /// The keyword in JSON and in the API.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Queued => "queued",
-            Self::Refused => "refused",
-            Self::OnHold => "on_hold",
-            Self::Deleted => "deleted",
-            Self::Delivered => "delivered",
-            Self::Bounced => "bounced",
-            Self::Dropped => "dropped",
-            Self::Discarded => "discarded",
-        }
+        self.into()
     }
 
     /// The state with this word. Words of older versions count too.
@@ -141,7 +133,8 @@ pub enum Fate {
 }
 
 /// Why a recipient failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Cause {
     /// The primary refused it, and the refusal counts.
     Refused,
@@ -152,7 +145,8 @@ pub enum Cause {
 }
 
 /// Why the sender is not notified of a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Silence {
     NullSender,
     /// NOTIFY of RFC 3461 does not ask for it.
@@ -242,11 +236,7 @@ impl Cause {
     /// The keyword in JSON and in the API.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Refused => "refused",
-            Self::Expired => "expired",
-            Self::ByHand => "by_hand",
-        }
+        self.into()
     }
 }
 
@@ -314,14 +304,7 @@ impl Silence {
     /// The keyword in JSON and in the API.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::NullSender => "null_sender",
-            Self::NotWanted => "not_wanted",
-            Self::Forged => "forged",
-            Self::Spam => "spam",
-            Self::Unreachable => "unreachable",
-            Self::DeliveredBefore => "delivered_before",
-        }
+        self.into()
     }
 }
 

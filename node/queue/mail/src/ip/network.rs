@@ -3,13 +3,11 @@
 use std::fmt;
 use std::net::IpAddr;
 
-/// All addresses that begin with the same bits, as in `192.0.2.0/24`.
+use ipnet::{IpNet, Ipv6Net};
+
+/// All addresses that begin with the same bits, as in `192.0.2.0/24`. All bits after the prefix are zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Network {
-    /// All bits after the prefix are zero.
-    address: IpAddr,
-    prefix: u8,
-}
+pub struct Network(IpNet);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NetworkError {
@@ -29,45 +27,38 @@ impl Network {
             None => (text, None),
         };
         let address: IpAddr = address.parse().map_err(|_| NetworkError::Syntax)?;
-        let whole = bits(address);
-        let prefix = match prefix {
-            None => whole,
+        let network = match prefix {
+            None => Some(IpNet::from(address)),
             // A sign or a leading zero is refused, so that each network has only one text.
-            Some(text) if text.starts_with(['+', '0']) && text != "0" => {
-                return Err(NetworkError::Syntax);
-            }
+            Some(text) if text.starts_with(['+', '0']) && text != "0" => None,
             Some(text) => text
                 .parse()
                 .ok()
-                .filter(|prefix| *prefix <= whole)
-                .ok_or(NetworkError::Syntax)?,
+                .and_then(|prefix| IpNet::new(address, prefix).ok()),
         };
-        if first(address, prefix) != address {
+        let network = network.ok_or(NetworkError::Syntax)?;
+        if network.network() != address {
             return Err(NetworkError::HostBits);
         }
-        Ok(Self { address, prefix })
+        Ok(Self(network))
     }
 
     /// The network of `address` with this prefix length. `None`: the prefix is longer than the address.
     #[must_use]
     pub fn around(address: IpAddr, prefix: u8) -> Option<Self> {
-        (prefix <= bits(address)).then(|| Self {
-            address: first(address, prefix),
-            prefix,
-        })
+        Some(Self(IpNet::new(address, prefix).ok()?.trunc()))
     }
 
     /// An IPv4 client on an IPv6 socket counts as an IPv4 client.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        address.is_ipv4() == self.address.is_ipv4() && first(address, self.prefix) == self.address
+        self.0.contains(&address.to_canonical())
     }
 }
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.prefix)
+        write!(f, "{}", self.0)
     }
 }
 
@@ -76,7 +67,7 @@ impl fmt::Display for Network {
 #[must_use]
 pub fn client(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
-        v6 @ IpAddr::V6(_) => first(v6, 64),
+        IpAddr::V6(v6) => Ipv6Net::new_assert(v6, 64).network().into(),
         v4 @ IpAddr::V4(_) => v4,
     }
 }
@@ -89,28 +80,9 @@ pub fn enclosing_networks(address: IpAddr) -> impl Iterator<Item = (Network, u32
     const V6: &[(u8, u32)] = &[(48, 4), (56, 2), (64, 1)];
     let address = address.to_canonical();
     let prefixes = if address.is_ipv4() { V4 } else { V6 };
-    prefixes.iter().map(move |&(prefix, multiple)| {
-        let address = first(address, prefix);
-        (Network { address, prefix }, multiple)
-    })
-}
-
-fn bits(address: IpAddr) -> u8 {
-    if address.is_ipv4() { 32 } else { 128 }
-}
-
-/// The first address with the same `prefix` bits.
-fn first(address: IpAddr, prefix: u8) -> IpAddr {
-    match address {
-        IpAddr::V4(v4) => {
-            let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
-            IpAddr::V4((v4.to_bits() & mask).into())
-        }
-        IpAddr::V6(v6) => {
-            let mask = u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0);
-            IpAddr::V6((v6.to_bits() & mask).into())
-        }
-    }
+    prefixes
+        .iter()
+        .filter_map(move |&(prefix, multiple)| Some((Network::around(address, prefix)?, multiple)))
 }
 
 #[cfg(test)]

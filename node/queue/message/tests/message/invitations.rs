@@ -83,13 +83,14 @@ fn each_time_on_a_clock_in_london_leads_back_to_its_moment() {
     let (mut offset, mut latest) = (0, Timestamp(0));
     for at in (0..70 * 365 * 24).map(|hour| Timestamp(hour * HOUR)) {
         let utc = at.civil();
-        let is_day_of_change = matches!(utc.month, 3 | 10) && utc.weekday == 0 && utc.day > 24;
-        if is_day_of_change && utc.hour == 1 {
+        let is_sunday = utc.weekday().to_sunday_zero_offset() == 0;
+        let is_day_of_change = matches!(utc.month(), 3 | 10) && is_sunday && utc.day() > 24;
+        if is_day_of_change && utc.hour() == 1 {
             offset = HOUR - offset;
         }
         let wall = Timestamp(at.0 + offset);
         let is_repeated = std::mem::replace(&mut latest, wall) == wall;
-        if !is_repeated && (is_day_of_change && utc.hour < 3 || random.below(2_000) == 0) {
+        if !is_repeated && (is_day_of_change && utc.hour() < 3 || random.below(2_000) == 0) {
             let time = wall.rfc3339().replace(['-', ':', 'Z'], "");
             let event = read(
                 "REQUEST",

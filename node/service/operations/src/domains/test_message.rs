@@ -42,7 +42,8 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The search for the answer allows for this difference between the nodes' clocks.
 const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Outcome {
     Accepted,
     /// The primary refuses the message (5xx).
@@ -57,12 +58,7 @@ impl Outcome {
     /// The word for programs.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Accepted => "accepted",
-            Self::Refused => "refused",
-            Self::Queued => "queued",
-            Self::Unknown => "unknown",
-        }
+        self.into()
     }
 }
 

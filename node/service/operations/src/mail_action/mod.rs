@@ -58,19 +58,7 @@ pub fn needs_upgrade() -> Error {
 /// The action with this word, as in `holdfast mail hold`.
 #[must_use]
 pub fn named(word: &str) -> Option<Disposal> {
-    Some(match word {
-        "requeue" => Disposal::Requeue,
-        "discard" => Disposal::Discard,
-        "bounce" => Disposal::Bounce,
-        "hold" => Disposal::Hold,
-        "release" => Disposal::Release,
-        "delete" => Disposal::Delete,
-        "undelete" => Disposal::Undelete,
-        "redeliver" => Disposal::Redeliver,
-        "dismiss" => Disposal::Dismiss,
-        "purge" => Disposal::Purge,
-        _ => return None,
-    })
+    word.parse().ok()
 }
 
 /// Changes the selected mail of all domains, or of `only`. A domain's finished mail includes that of its hosts.

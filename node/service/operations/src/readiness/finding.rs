@@ -3,10 +3,12 @@
 use std::fmt;
 
 /// Findings are listed in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Subject {
     Links,
     Spare,
+    #[strum(serialize = "port-25")]
     Port25,
     Relay,
     Address,
@@ -24,7 +26,8 @@ pub enum Subject {
     Drill,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Verdict {
     Good,
     Fault { fix: String },
@@ -48,25 +51,7 @@ impl Subject {
     /// The name that programs read, and that the ledger stores.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Links => "links",
-            Self::Spare => "spare",
-            Self::Port25 => "port-25",
-            Self::Relay => "relay",
-            Self::Address => "address",
-            Self::Ptr => "ptr",
-            Self::Spf => "spf",
-            Self::Certificate => "certificate",
-            Self::Tlsa => "tlsa",
-            Self::Portal => "portal",
-            Self::Postmaster => "postmaster",
-            Self::Notices => "notices",
-            Self::Domains => "domains",
-            Self::Filters => "filters",
-            Self::Quota => "quota",
-            Self::Backup => "backup",
-            Self::Drill => "drill",
-        }
+        self.into()
     }
 
     pub fn good(self, of: impl Into<String>, found: impl Into<String>) -> Finding {
@@ -102,11 +87,7 @@ impl Subject {
 impl Verdict {
     #[must_use]
     pub fn word(&self) -> &'static str {
-        match self {
-            Self::Good => "good",
-            Self::Fault { .. } => "fault",
-            Self::NotTried { .. } => "not_tried",
-        }
+        self.into()
     }
 
     #[must_use]

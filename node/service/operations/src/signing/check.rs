@@ -26,7 +26,8 @@ static CHECKED: LazyLock<Mutex<RateLimit<Domain>>> = LazyLock::new(Mutex::defaul
 const CHECKED_MAX: u32 = 30;
 const CHECKED_PERIOD: Duration = Duration::from_secs(60);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Verdict {
     /// The DNS has the key that signs.
     Dkim,
@@ -40,12 +41,7 @@ pub enum Verdict {
 impl Verdict {
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Dkim => "dkim",
-            Self::Spf => "spf",
-            Self::Fail => "fail",
-            Self::Unknown => "unknown",
-        }
+        self.into()
     }
 
     #[must_use]

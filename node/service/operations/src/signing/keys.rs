@@ -30,7 +30,8 @@ static MADE: LazyLock<Mutex<RateLimit<Domain>>> = LazyLock::new(Mutex::default);
 const MADE_MAX: u32 = 5;
 const MADE_PERIOD: Duration = Duration::from_secs(3600);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum KeyState {
     Waiting,
     Active,
@@ -40,11 +41,7 @@ pub enum KeyState {
 impl KeyState {
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Waiting => "waiting",
-            Self::Active => "active",
-            Self::Retired => "retired",
-        }
+        self.into()
     }
 }
 
@@ -167,10 +164,7 @@ pub(super) fn generate() -> Result<(String, Vec<u8>), Unspecified> {
 
 /// A new selector. It is random, so that no DNS cache has it and the customer's own server does not use it.
 fn selector(now: Timestamp) -> String {
-    let day = now.civil();
+    let day = now.civil().strftime("%Y%m%d");
     let random = u32::from_be_bytes(holdfast_system::random());
-    format!(
-        "mx{:04}{:02}{:02}-{random:08x}",
-        day.year, day.month, day.day
-    )
+    format!("mx{day}-{random:08x}")
 }

@@ -112,15 +112,19 @@ struct Parts {
 impl Parts {
     fn of(at: Timestamp, now: Timestamp) -> Self {
         let civil = at.civil();
-        let mut day = format!("{} {}", civil.day, MONTHS[(civil.month as usize + 11) % 12]);
-        if civil.year != now.civil().year {
-            day = format!("{day} {}", civil.year);
+        let mut day = format!(
+            "{} {}",
+            civil.day(),
+            MONTHS[(civil.month() as usize + 11) % 12]
+        );
+        if civil.year() != now.civil().year() {
+            day = format!("{day} {}", civil.year());
         }
-        let minute = format!("{:02}:{:02}", civil.hour, civil.minute);
+        let minute = format!("{:02}:{:02}", civil.hour(), civil.minute());
         Self {
-            weekday: WEEKDAYS[civil.weekday as usize % 7],
+            weekday: WEEKDAYS[civil.weekday().to_sunday_zero_offset() as usize],
             day,
-            second: format!("{minute}:{:02}", civil.second),
+            second: format!("{minute}:{:02}", civil.second()),
             minute,
         }
     }

@@ -15,6 +15,7 @@ use std::str::FromStr;
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger::{UsageRow, UsageSinceRow};
+use jiff::civil::Date;
 
 use crate::customers::allowance::DAY_MS;
 use crate::mail::fate;
@@ -32,21 +33,20 @@ impl Month {
     #[must_use]
     pub fn of(at: Timestamp) -> Self {
         let civil = at.civil();
-        Self(civil.year * 12 + civil.month - 1)
+        Self(civil.year() as u64 * 12 + civil.month() as u64 - 1)
     }
 
     /// The first millisecond of the month. The result saturates at the first and the last possible time.
     #[must_use]
     pub fn start(self) -> Timestamp {
-        // In years that begin in March, the leap day is the last day.
-        let march = self.0.saturating_sub(2);
-        let year = march / 12;
-        let month = march % 12;
-        let era = year / 400;
-        let year = year % 400;
-        let day_of_era = year * 365 + year / 4 - year / 100 + (153 * month + 2) / 5;
-        let days = era.saturating_mul(146_097).saturating_add(day_of_era);
-        Timestamp(days.saturating_sub(719_468).saturating_mul(DAY_MS))
+        self.first_date()
+            .map_or(Timestamp(u64::MAX), Timestamp::from_date)
+    }
+
+    /// `None` after the year 9999.
+    fn first_date(self) -> Option<Date> {
+        let year = i16::try_from(self.0 / 12).ok()?;
+        Date::new(year, (self.0 % 12) as i8 + 1, 1).ok()
     }
 
     #[must_use]
@@ -56,11 +56,13 @@ impl Month {
 
     #[must_use]
     pub fn days(self) -> u32 {
-        self.day_of(self.next().start())
+        self.first_date()
+            .map_or(0, |date| date.days_in_month() as u32)
     }
 
     /// Days from the month's beginning.
     pub(crate) fn day_of(self, at: Timestamp) -> u32 {
+        let at = at.min(Timestamp::CALENDAR_END);
         u32::try_from(at.0.saturating_sub(self.start().0) / DAY_MS).unwrap_or(u32::MAX)
     }
 
@@ -380,7 +382,7 @@ mod tests {
             assert_eq!(Month::of(Timestamp(start.0 - u64::from(start.0 > 0))).0, {
                 month.0 - u64::from(start.0 > 0)
             });
-            assert_eq!(start.civil().day, 1);
+            assert_eq!(start.civil().day(), 1);
             assert_eq!(start.0 % DAY_MS, 0);
             assert_eq!(month.to_string().parse(), Ok(month));
             month = month.next();
@@ -391,6 +393,7 @@ mod tests {
     fn a_month_at_the_end_of_time_is_one_too() {
         let last = Month::of(Timestamp(u64::MAX));
         assert!(last.start() < Timestamp(u64::MAX));
+        assert!(last.day_of(Timestamp(u64::MAX)) < last.days());
         assert_eq!(last.next().start(), Timestamp(u64::MAX));
         assert_eq!(Month(u64::MAX).next().start(), Timestamp(u64::MAX));
     }

@@ -24,7 +24,8 @@ pub const DISPOSE_MAX: usize = 256;
 pub const UNDELETE_TIME: Duration = Duration::from_secs(24 * 3600);
 
 /// A change to mail that an operator or a customer asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Disposal {
     /// Try refused mail again, as if it had just arrived.
     Requeue,
@@ -52,18 +53,7 @@ impl Disposal {
     /// The stable keyword, in the audit and in traces.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Requeue => "requeue",
-            Self::Discard => "discard",
-            Self::Bounce => "bounce",
-            Self::Hold => "hold",
-            Self::Release => "release",
-            Self::Delete => "delete",
-            Self::Undelete => "undelete",
-            Self::Redeliver => "redeliver",
-            Self::Dismiss => "dismiss",
-            Self::Purge => "purge",
-        }
+        self.into()
     }
 
     /// The states of the recipients that this action can change.

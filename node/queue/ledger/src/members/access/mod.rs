@@ -3,8 +3,6 @@
 pub(crate) mod apply;
 pub(crate) mod queries;
 
-use std::fmt;
-
 use holdfast_proto::ledger as proto;
 
 use crate::Undecodable;
@@ -21,7 +19,8 @@ pub const GRANTS_MAX: usize = 1_000;
 pub const PERSON_NAME_OCTETS_MAX: usize = 32;
 
 /// What an operator may do. Each role includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "snake_case")]
 pub enum Role {
     /// Read.
     Viewer,
@@ -53,19 +52,7 @@ impl Role {
     /// Reads a role as operators type it.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        [Self::Viewer, Self::Operator, Self::Admin]
-            .into_iter()
-            .find(|role| role.to_string() == text)
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Viewer => "viewer",
-            Self::Operator => "operator",
-            Self::Admin => "admin",
-        })
+        text.parse().ok()
     }
 }
 

@@ -22,7 +22,8 @@ const VOID_LOOKUPS_MAX: u32 = 2;
 const NAMES_MAX: usize = 10;
 
 /// The results of RFC 7208 section 2.6.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Verdict {
     None,
     Neutral,
@@ -37,15 +38,7 @@ impl Verdict {
     /// The result's name in an `Authentication-Results` field.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Neutral => "neutral",
-            Self::Pass => "pass",
-            Self::Fail => "fail",
-            Self::SoftFail => "softfail",
-            Self::TempError => "temperror",
-            Self::PermError => "permerror",
-        }
+        self.into()
     }
 }
 

@@ -20,7 +20,8 @@ use crate::audit::{commit, deadline, done};
 use crate::{Error, Fix, Person};
 
 /// Which recipients a domain accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Mode {
     Any,
     Listed,
@@ -29,8 +30,6 @@ pub enum Mode {
 }
 
 impl Mode {
-    const ALL: [Self; 3] = [Self::Any, Self::Listed, Self::Verify];
-
     #[must_use]
     pub fn of(policy: &Policy) -> Self {
         match (policy.verify, policy.listed_only) {
@@ -42,16 +41,12 @@ impl Mode {
 
     #[must_use]
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Any => "any",
-            Self::Listed => "listed",
-            Self::Verify => "verify",
-        }
+        self.into()
     }
 
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|mode| mode.name() == name)
+        name.parse().ok()
     }
 
     #[must_use]

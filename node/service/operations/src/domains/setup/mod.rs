@@ -23,7 +23,8 @@ use holdfast_mail::Domain;
 
 use node_addresses::Published;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Product {
     Microsoft365,
     Google,
@@ -44,13 +45,7 @@ impl Product {
     /// The product's name in commands and URLs.
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Microsoft365 => "microsoft365",
-            Self::Google => "google",
-            Self::Exchange => "exchange",
-            Self::Postfix => "postfix",
-            Self::Mailcow => "mailcow",
-        }
+        self.into()
     }
 
     #[must_use]

@@ -15,7 +15,8 @@ use super::Obstacle;
 use super::backlog::Expiring;
 use crate::whereabouts::why_down;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Colour {
     Green,
     /// Something is not known.
@@ -31,12 +32,7 @@ impl Colour {
 
     #[must_use]
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Green => "green",
-            Self::Grey => "grey",
-            Self::Yellow => "yellow",
-            Self::Red => "red",
-        }
+        self.into()
     }
 }
 
