@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use holdfast_ledger::{FateCounts, FinishedCounts, KvError, KvRead, State, query};
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::state::backlog::{self, COUNTED_MAX};
 use holdfast_operations::mail_search::finished;
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 
-use super::{DOMAINS_PAGE, LABELLED_MAX, Page};
+use super::{LABELLED_MAX, Page};
 
 pub(super) struct Fates {
     recipients: FateCounts,
@@ -41,16 +41,12 @@ impl Fates {
 /// Counts the messages that only a grace period keeps, for the first [`LABELLED_MAX`] domains that have some.
 fn in_grace(view: &dyn KvRead, now: Timestamp) -> Result<Vec<(String, f64)>, KvError> {
     let mut owners = BTreeSet::new();
-    let mut after = None;
-    loop {
-        let page = query::domains_with_mail(view, after.as_ref(), DOMAINS_PAGE)?;
-        for domain in &page {
-            if owners.len() < LABELLED_MAX && backlog::needs_grace(view, domain, now)? {
-                owners.insert(finished::owner(view, domain)?);
-            }
+    for domain in query::all(view, query::domains_with_mail, Domain::clone) {
+        let domain = domain?;
+        if backlog::needs_grace(view, &domain, now)? {
+            owners.insert(finished::owner(view, &domain)?);
         }
-        after = page.into_iter().nth(DOMAINS_PAGE - 1);
-        if after.is_none() || owners.len() >= LABELLED_MAX {
+        if owners.len() == LABELLED_MAX {
             break;
         }
     }

@@ -32,8 +32,6 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use fates::Fates;
 
-const DOMAINS_PAGE: usize = 256;
-
 /// Domains that get a label in one metric. More would not help an operator.
 const LABELLED_MAX: usize = 20;
 
@@ -353,29 +351,22 @@ impl Queue {
             ..Self::default()
         };
         let mut oldest = now;
-        let mut last: Option<Domain> = None;
-        loop {
-            let page = query::queued_domains(view, last.as_ref(), DOMAINS_PAGE)?;
-            queue.domains += page.len();
-            for domain in &page {
-                for queued in query::queued(view, domain, None, 1)? {
-                    oldest = oldest.min(queued.message.at());
-                    let age = now.since(queued.message.at());
-                    queue
-                        .longest
-                        .add(domain, query::pending(view, domain)?, age);
-                }
-                if queue.expiring.len() < LABELLED_MAX
-                    && let Some(soon) = backlog::expiring(view, domain, now)?
-                {
-                    let messages = soon.messages as f64;
-                    queue.expiring.push((domain.to_string(), messages));
-                }
+        for domain in query::all(view, query::queued_domains, Domain::clone) {
+            let domain = &domain?;
+            queue.domains += 1;
+            for queued in query::queued(view, domain, None, 1)? {
+                oldest = oldest.min(queued.message.at());
+                let age = now.since(queued.message.at());
+                queue
+                    .longest
+                    .add(domain, query::pending(view, domain)?, age);
             }
-            if page.len() < DOMAINS_PAGE {
-                break;
+            if queue.expiring.len() < LABELLED_MAX
+                && let Some(soon) = backlog::expiring(view, domain, now)?
+            {
+                let messages = soon.messages as f64;
+                queue.expiring.push((domain.to_string(), messages));
             }
-            last = page.into_iter().next_back();
         }
         queue.oldest_seconds = now.0.saturating_sub(oldest.0) as f64 / 1000.0;
         Ok(queue)

@@ -57,6 +57,7 @@ mod kv;
 pub mod level;
 pub mod mail;
 pub mod members;
+mod paging;
 pub mod query;
 mod read_ahead;
 mod reply;

@@ -37,6 +37,7 @@ pub use crate::mail::verify_cache::queries::*;
 pub use crate::members::access::queries::*;
 pub use crate::members::acme::queries::*;
 pub use crate::members::queries::*;
+pub use crate::paging::*;
 
 use holdfast_mail::{Domain, Timestamp};
 

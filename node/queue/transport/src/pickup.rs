@@ -27,9 +27,6 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// Domains that one command with `@domain` starts.
 const DOMAINS_MAX: usize = 100;
 
-/// The page size of the search for subdomains.
-const PAGE: usize = 512;
-
 /// The shortest time between two starts for one domain. The node tries the primary meanwhile.
 const DOMAIN_PERIOD: Duration = Duration::from_secs(5);
 
@@ -225,40 +222,27 @@ fn allowed(view: &dyn KvRead, client: IpAddr, wanted: Wanted) -> Result<Vec<Doma
                 name == own || name.as_str().ends_with(&suffix)
             };
             let mut found = Vec::new();
-            let mut after = None;
-            loop {
-                let page = query::domains(view, after.as_ref(), PAGE)?;
-                let Some(last) = page.last() else {
-                    break;
-                };
-                after = Some(last.name.clone());
-                for name in page.into_iter().map(|record| record.name) {
-                    if is_below(&name) && is_in_acl(&name)? {
-                        found.push(name);
-                    }
-                    if found.len() == DOMAINS_MAX {
-                        return Ok(found);
-                    }
+            for record in query::all_domains(view) {
+                let name = record?.name;
+                if is_below(&name) && is_in_acl(&name)? {
+                    found.push(name);
+                }
+                if found.len() == DOMAINS_MAX {
+                    return Ok(found);
                 }
             }
             // Hosts below a domain have no record. They are known only by their queued mail.
-            let mut after = None;
-            loop {
-                let page = query::queued_domains(view, after.as_ref(), PAGE)?;
-                let Some(last) = page.last() else {
+            for name in query::all(view, query::queued_domains, Domain::clone) {
+                let name = name?;
+                let is_host = is_below(&name) && query::parent_domain(view, &name)?.is_some();
+                if is_host && is_in_acl(&name)? {
+                    found.push(name);
+                }
+                if found.len() == DOMAINS_MAX {
                     return Ok(found);
-                };
-                after = Some(last.clone());
-                for name in page {
-                    let is_host = is_below(&name) && query::parent_domain(view, &name)?.is_some();
-                    if is_host && is_in_acl(&name)? {
-                        found.push(name);
-                    }
-                    if found.len() == DOMAINS_MAX {
-                        return Ok(found);
-                    }
                 }
             }
+            Ok(found)
         }
     }
 }

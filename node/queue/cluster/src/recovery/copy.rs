@@ -54,9 +54,6 @@ const ROW: u8 = 2;
 const BODY: u8 = 3;
 const CHUNK: u8 = 4;
 
-/// Bodies that are read from the rows at a time.
-const PAGE: usize = 1_000;
-
 /// The parts of a copy, in this order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Item {
@@ -139,15 +136,10 @@ pub(crate) fn write<W: Write>(
         let (key, value) = row?;
         writer.row(key, value)?;
     }
-    let mut after: Option<MessageId> = None;
-    loop {
-        let page = query::bodies(kv, after, PAGE).map_err(|error| io::Error::other(error.0))?;
-        let Some(last) = page.last() else { break };
-        after = Some(last.id);
-        for body in &page {
-            if let Some(chunks) = read(body)? {
-                writer.body(body, &chunks)?;
-            }
+    for body in query::all_bodies(kv) {
+        let body = body.map_err(|error| io::Error::other(error.0))?;
+        if let Some(chunks) = read(&body)? {
+            writer.body(&body, &chunks)?;
         }
     }
     writer.end()

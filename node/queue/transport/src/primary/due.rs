@@ -15,8 +15,6 @@ use holdfast_context::rank::rank;
 /// Each node waits this much longer than the one before it in rank. That is enough for a check by all nodes.
 const RANK_DELAY: Duration = Duration::from_secs(60);
 
-const PAGE: usize = 256;
-
 /// One session with a server, for all its domains that are due.
 #[derive(Debug)]
 pub(super) struct Check {
@@ -38,44 +36,38 @@ pub(super) fn checks(
 ) -> Result<Vec<Check>, KvError> {
     let mut checks: Vec<Check> = Vec::new();
     let mut indices: HashMap<Server, usize> = HashMap::new();
-    let mut after = None;
-    loop {
-        let page = query::domains(view, after.as_ref(), PAGE)?;
-        after = page.last().map(|record| record.name.clone());
-        for record in page {
-            let Some(rank) = rank(&record.name, me, members) else {
-                return Ok(Vec::new());
-            };
-            let policy = query::policy(view, &record.name)?;
-            let last = query::reach(view, &record.name)?;
-            let wait_max = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
-            let due = match &last {
-                Some(last) => last.at.plus(policy.probe).plus(wait_max),
-                None => record.created_at.plus(wait_max),
-            };
-            if policy.signed_in_only || now < due {
-                continue;
-            }
-            let server = Server::of(view, &record)?;
-            let index = *indices.entry(server).or_insert_with_key(|server| {
-                checks.push(Check {
-                    server: server.clone(),
-                    domains: Vec::new(),
-                    was_up: false,
-                    due,
-                });
-                checks.len() - 1
+    for record in query::all_domains(view) {
+        let record = record?;
+        let Some(rank) = rank(&record.name, me, members) else {
+            return Ok(Vec::new());
+        };
+        let policy = query::policy(view, &record.name)?;
+        let last = query::reach(view, &record.name)?;
+        let wait_max = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
+        let due = match &last {
+            Some(last) => last.at.plus(policy.probe).plus(wait_max),
+            None => record.created_at.plus(wait_max),
+        };
+        if policy.signed_in_only || now < due {
+            continue;
+        }
+        let server = Server::of(view, &record)?;
+        let index = *indices.entry(server).or_insert_with_key(|server| {
+            checks.push(Check {
+                server: server.clone(),
+                domains: Vec::new(),
+                was_up: false,
+                due,
             });
-            let check = &mut checks[index];
-            check.domains.push(record.name);
-            check.was_up |= last.is_some_and(|last| last.down.is_none());
-            check.due = check.due.min(due);
-        }
-        if after.is_none() {
-            checks.sort_by_key(|check| check.due);
-            return Ok(checks);
-        }
+            checks.len() - 1
+        });
+        let check = &mut checks[index];
+        check.domains.push(record.name);
+        check.was_up |= last.is_some_and(|last| last.down.is_none());
+        check.due = check.due.min(due);
     }
+    checks.sort_by_key(|check| check.due);
+    Ok(checks)
 }
 
 #[cfg(test)]

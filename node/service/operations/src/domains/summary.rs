@@ -12,10 +12,12 @@ use holdfast_mail::{Domain, Timestamp};
 
 use super::contract::proof;
 use super::explain::{self, BY_MX, primary_text};
+use super::names;
 use super::recipient_source::change::Shown;
 use super::state::{Colour, DomainState, Kind, PROTECTED, Service, States};
-use super::{PAGE, names};
 use crate::Error;
+
+const PAGE: usize = 256;
 
 pub struct Summary {
     pub name: Domain,

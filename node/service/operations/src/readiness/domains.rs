@@ -7,7 +7,6 @@ use holdfast_mail::readable::{count, count_is};
 
 use super::Subject::{Domains, Filters};
 use super::{Finding, Node};
-use crate::domains;
 use crate::domains::check::zone::lacks_a_spare_host;
 
 const ADD_FILTERS: &str = "set filters.rspamd or filters.blocklists in the file of each node";
@@ -77,7 +76,7 @@ fn without_filters(nodes: &[Node]) -> Option<String> {
 impl Census {
     fn read(view: &dyn KvRead) -> Result<Self, KvError> {
         let mut census = Self::default();
-        for record in domains::all(view) {
+        for record in query::all_domains(view) {
             let name = record?.name;
             if name.as_str() == DRILL_DOMAIN {
                 continue;

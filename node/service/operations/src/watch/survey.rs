@@ -9,13 +9,10 @@ use holdfast_ledger::{KvError, KvRead, ReadAhead, query};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::News;
-use crate::domains;
 use crate::domains::state::{Colour, DomainState, Kind, PROTECTED, Service, States};
 
 /// So many domains are read in a few milliseconds.
 const FEW: usize = 100;
-
-const PAGE: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Survey {
@@ -104,7 +101,7 @@ impl Survey {
         let mut survey = Self::default();
         let view = &ReadAhead::new(view);
         let mut states = States::new(view, service, now);
-        for record in domains::all(view) {
+        for record in query::all_domains(view) {
             let domain = record?.name;
             if domain.as_str() == DRILL_DOMAIN {
                 continue;
@@ -132,18 +129,13 @@ impl Survey {
     }
 
     fn add_orders(&mut self, view: &dyn KvRead, states: &mut States<'_>) -> Result<(), KvError> {
-        let mut after = None;
-        loop {
-            let page = query::orders(view, after.as_ref(), PAGE)?;
-            let Some(last) = page.last() else { break };
-            after = Some(last.name.clone());
-            for order in page {
-                let state = states.of(&order.name)?;
-                self.unproven += 1;
-                self.add(order.name, &state, Some(&order.terms.plan));
-            }
+        for order in query::all(view, query::orders, |it| it.name.clone()) {
+            let order = order?;
+            let state = states.of(&order.name)?;
+            self.unproven += 1;
+            self.add(order.name, &state, Some(&order.terms.plan));
         }
-        if after.is_some() {
+        if self.unproven > 0 {
             self.domains.sort_by(|a, b| a.name.cmp(&b.name));
         }
         Ok(())

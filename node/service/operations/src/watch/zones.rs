@@ -22,8 +22,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::PROPOSAL_TIME_MAX;
+use crate::domains::check;
 use crate::domains::setup::restored;
-use crate::domains::{self, check};
 
 const CHECK_GOOD_EVERY: Duration = Duration::from_secs(86_400);
 
@@ -200,7 +200,7 @@ fn due(
     now: Timestamp,
 ) -> Result<Vec<Domain>, KvError> {
     let mut found = Vec::new();
-    for record in domains::all(view) {
+    for record in query::all_domains(view) {
         let record = record?;
         if restored::leaves_zone_alone(view, &record, now)? {
             continue;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead, ReadAhead, State};
 use holdfast_mail::Timestamp;
-use holdfast_operations::domains;
 use holdfast_operations::domains::setup::node_addresses;
 use holdfast_operations::domains::state::{DomainState, Problem, QUEUED_AFTER, Service, States};
 
@@ -47,7 +46,7 @@ impl Domain {
         let mut all = BTreeMap::new();
         let view = &ReadAhead::new(view);
         let mut states = States::new(view, service, at);
-        for record in domains::all(view) {
+        for record in query::all_domains(view) {
             let record = record?;
             let state = states.of(&record.name)?;
             all.insert(record.name.to_string(), Self::of(view, &record, state, at)?);

@@ -6,13 +6,10 @@ use holdfast_mail::{Domain, Timestamp};
 
 use super::is_shorter;
 use crate::query::{
-    charged, domains_with_mail, envelope, in_order, parent_domain, policy, queued, refused_after,
-    subdomain_counts,
+    all, charged, domains_with_mail, envelope, in_order, parent_domain, policy, queued,
+    refused_after, subdomain_counts,
 };
 use crate::{Grace, KvError, KvRead, Policy};
-
-/// Rows that are read at once.
-const PAGE: usize = 1_024;
 
 /// The hosts with mail, by their parent domain. They are read from one view, when they are first needed: that reads
 /// all domains with mail.
@@ -33,19 +30,14 @@ impl Hosts {
 }
 
 fn all_hosts(kv: &dyn KvRead) -> Result<BTreeMap<Domain, Vec<Domain>>, KvError> {
-    let (mut all, mut after) = (BTreeMap::<_, Vec<_>>::new(), None);
-    loop {
-        let page = domains_with_mail(kv, after.as_ref(), PAGE)?;
-        after = page.get(PAGE - 1).cloned();
-        for host in page {
-            if let Some(parent) = parent_domain(kv, &host)? {
-                all.entry(parent).or_default().push(host);
-            }
-        }
-        if after.is_none() {
-            return Ok(all);
+    let mut hosts = BTreeMap::<_, Vec<_>>::new();
+    for host in all(kv, domains_with_mail, Domain::clone) {
+        let host = host?;
+        if let Some(parent) = parent_domain(kv, &host)? {
+            hosts.entry(parent).or_default().push(host);
         }
     }
+    Ok(hosts)
 }
 
 /// The mail of a domain and its hosts that was waiting when the lifetime became shorter.

@@ -181,28 +181,6 @@ pub fn open_mail(
     })
 }
 
-/// The rows of a queue after `after`, for a reader that may stop early. `read` gets a position and a limit, as
-/// [`queued`] does. The first page has one row, and the pages grow. An error is the last item.
-pub fn in_order(
-    mut after: Option<Seq>,
-    read: impl Fn(Option<Seq>, usize) -> Result<Vec<QueueEntry>, KvError>,
-) -> impl Iterator<Item = Result<QueueEntry, KvError>> {
-    const PAGE_MAX: usize = 256;
-    let mut next = Some(1);
-    let pages = std::iter::from_fn(move || {
-        let limit = next.take()?;
-        Some(match read(after, limit) {
-            Ok(page) => {
-                after = page.last().map(|row| row.seq);
-                next = (page.len() >= limit).then_some(PAGE_MAX.min(4 * limit));
-                page.into_iter().map(Ok).collect()
-            }
-            Err(error) => vec![Err(error)],
-        })
-    });
-    pages.flatten()
-}
-
 /// The domain's queued messages in the order of acceptance.
 pub fn queued(
     kv: &dyn KvRead,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_mail::{Domain, Envelope, MessageId, ReversePath, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{PAGE, dispose, survivor};
+use super::{dispose, survivor};
 use crate::mail::accept::tombstone;
 use crate::mail::queue::message_rows::domains;
 use crate::{DISPOSE_MAX, Disposal, Kv, KvError, KvRead, Logged, Seq, Tx, query, row, tables};
@@ -61,43 +61,37 @@ pub fn take_messages(
     let mut taken = Taken::default();
     let known_until = query::now(kv)?;
     let mut old: BTreeMap<Domain, Vec<_>> = BTreeMap::new();
-    let mut after = None;
-    loop {
-        let page = query::bodies(other, after, PAGE)?;
-        let Some(last) = page.last() else {
-            taken.in_doubt = hold_in_doubt(kv, when, &old)?;
-            return Ok(taken);
+    for body in query::all_bodies(other) {
+        let body = body?;
+        let Some((was, envelope)) = query::message(other, body.id)? else {
+            continue;
         };
-        after = Some(last.id);
-        for body in page {
-            let Some((was, envelope)) = query::message(other, body.id)? else {
-                continue;
-            };
-            if query::message(kv, body.id)?.is_some()
-                || query::marked_at(kv, body.id)?.is_some()
-                || !query::finished_message(kv, body.id)?.is_empty()
-            {
-                continue;
-            }
-            // The message may have been delivered, and its tombstone removed. This uses logged time, as tombstones do.
-            // By the wall clock, all mail would be too old if the new cluster is founded a day later.
-            let is_old = tombstone::is_stale(body.id, known_until);
-            if is_old && has_customer_gone(kv, other, &envelope)? {
-                taken.refused += 1;
-                continue;
-            }
-            when.step();
-            let seq = when.seq();
-            let effects = &mut Vec::new();
-            survivor::copy_message(&mut Tx::new(kv, *when, effects), &envelope, other, was)?;
-            taken.taken += 1;
-            for domain in domains(&envelope) {
-                if is_old && would_be_tried(kv, domain, seq)? {
-                    old.entry(domain.clone()).or_default().push((body.id, seq));
-                }
+        if query::message(kv, body.id)?.is_some()
+            || query::marked_at(kv, body.id)?.is_some()
+            || !query::finished_message(kv, body.id)?.is_empty()
+        {
+            continue;
+        }
+        // The message may have been delivered, and its tombstone removed. This uses logged time, as tombstones do.
+        // By the wall clock, all mail would be too old if the new cluster is founded a day later.
+        let is_old = tombstone::is_stale(body.id, known_until);
+        if is_old && has_customer_gone(kv, other, &envelope)? {
+            taken.refused += 1;
+            continue;
+        }
+        when.step();
+        let seq = when.seq();
+        let effects = &mut Vec::new();
+        survivor::copy_message(&mut Tx::new(kv, *when, effects), &envelope, other, was)?;
+        taken.taken += 1;
+        for domain in domains(&envelope) {
+            if is_old && would_be_tried(kv, domain, seq)? {
+                old.entry(domain.clone()).or_default().push((body.id, seq));
             }
         }
     }
+    taken.in_doubt = hold_in_doubt(kv, when, &old)?;
+    Ok(taken)
 }
 
 fn is_erased_since(kv: &dyn KvRead, domain: &Domain, since: Timestamp) -> Result<bool, KvError> {

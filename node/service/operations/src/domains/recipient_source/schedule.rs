@@ -27,8 +27,6 @@ const START_TIME: Duration = Duration::from_secs(1);
 
 const POLL_EVERY: Duration = Duration::from_secs(3);
 
-const PAGE: usize = 256;
-
 pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let fetching = async {
@@ -73,12 +71,11 @@ async fn start_those_due(cluster: &Cluster, fetches: &mut Fetches) {
 /// The sources that are due. Those that have failed come last, so that they delay no others.
 fn due(view: &dyn KvRead, now: Timestamp) -> Result<Vec<SourceRecord>, KvError> {
     let mut due = Vec::new();
-    let mut after = None;
-    loop {
-        let page = query::sources(view, after.as_ref(), PAGE)?;
-        let Some(last) = page.last() else { break };
-        after = Some(last.domain.clone());
-        due.extend(page.into_iter().filter(|it| it.due_at() <= now));
+    for source in query::all(view, query::sources, |it| it.domain.clone()) {
+        let source = source?;
+        if source.due_at() <= now {
+            due.push(source);
+        }
     }
     due.sort_by_key(|it| (it.failure.is_some(), it.due_at()));
     due.truncate(FETCHES_MAX);

@@ -230,7 +230,7 @@ pub struct Dependents {
 impl Dependents {
     pub fn of(view: &dyn KvRead) -> Result<Self, KvError> {
         let mut dependents = Self::default();
-        for record in crate::domains::all(view) {
+        for record in query::all_domains(view) {
             let record = record?;
             if are_known_to(view, &record)? {
                 dependents.add(record.name.as_str());
