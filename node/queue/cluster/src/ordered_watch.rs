@@ -16,7 +16,7 @@ struct Shared<T> {
     changed: Notify,
 }
 
-impl<T: Copy> OrderedWatch<T> {
+impl<T> OrderedWatch<T> {
     pub fn new(value: T) -> Self {
         Self(Arc::new(Shared {
             value: RwLock::new(value),
@@ -33,16 +33,36 @@ impl<T: Copy> OrderedWatch<T> {
     }
 
     pub fn change(&self, change: impl FnOnce(&mut T)) {
-        change(&mut self.0.value.write());
+        self.change_quietly(change);
+        self.wake();
+    }
+
+    /// Wakes no waiter.
+    pub(crate) fn change_quietly<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
+        change(&mut self.0.value.write())
+    }
+
+    pub(crate) fn wake(&self) {
         self.0.changed.notify_waiters();
     }
 
-    pub async fn wait_for(&self, is_so: impl Fn(T) -> bool) -> T {
+    pub async fn wait_for(&self, is_so: impl Fn(T) -> bool) -> T
+    where
+        T: Copy,
+    {
+        self.wait_until(move || {
+            let value = *self.borrow();
+            is_so(value).then_some(value)
+        })
+        .await
+    }
+
+    /// Calls `check` now and after each wake, until it has a result.
+    pub(crate) async fn wait_until<R>(&self, check: impl Fn() -> Option<R>) -> R {
         loop {
             let changed = self.0.changed.notified();
-            let value = *self.borrow();
-            if is_so(value) {
-                return value;
+            if let Some(result) = check() {
+                return result;
             }
             changed.await;
         }

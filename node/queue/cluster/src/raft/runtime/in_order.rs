@@ -1,22 +1,22 @@
-//! A watch channel that wakes its waiters in the order in which they began to wait.
+//! [`OrderedWatch`] as a channel for openraft, which also asks what a receiver has seen, and whether an end is closed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use openraft::async_runtime::watch::{RecvError, SendError};
 use openraft::async_runtime::{Watch, WatchReceiver, WatchSender};
-use parking_lot::{RwLock, RwLockReadGuard};
-use tokio::sync::Notify;
+use parking_lot::RwLockReadGuard;
+
+use crate::OrderedWatch;
 
 /// The type parameter for openraft's runtime.
 pub(crate) struct InOrder;
 
 struct Shared<T> {
-    value: RwLock<T>,
+    value: OrderedWatch<T>,
     version: AtomicU64,
+    /// Each other owner of this struct is a receiver.
     senders: AtomicUsize,
-    receivers: AtomicUsize,
-    changed: Notify,
 }
 
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
@@ -33,11 +33,9 @@ impl Watch for InOrder {
 
     fn channel<T: Send + Sync>(init: T) -> (Sender<T>, Receiver<T>) {
         let shared = Arc::new(Shared {
-            value: RwLock::new(init),
+            value: OrderedWatch::new(init),
             version: AtomicU64::new(0),
             senders: AtomicUsize::new(1),
-            receivers: AtomicUsize::new(1),
-            changed: Notify::new(),
         });
         let receiver = Receiver {
             shared: shared.clone(),
@@ -49,7 +47,7 @@ impl Watch for InOrder {
 
 impl<T: Send + Sync> WatchSender<InOrder, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
-        if self.0.receivers.load(Ordering::Relaxed) == 0 {
+        if Arc::strong_count(&self.0) == self.0.senders.load(Ordering::Relaxed) {
             return Err(SendError(value));
         }
         self.send_if_modified(|old| {
@@ -60,20 +58,19 @@ impl<T: Send + Sync> WatchSender<InOrder, T> for Sender<T> {
     }
 
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
-        let modified = modify(&mut self.0.value.write());
+        let modified = self.0.value.change_quietly(modify);
         if modified {
             self.0.version.fetch_add(1, Ordering::Relaxed);
-            self.0.changed.notify_waiters();
+            self.0.value.wake();
         }
         modified
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.0.value.read()
+        self.0.value.borrow()
     }
 
     fn subscribe(&self) -> Receiver<T> {
-        self.0.receivers.fetch_add(1, Ordering::Relaxed);
         Receiver {
             shared: self.0.clone(),
             seen: self.0.version.load(Ordering::Relaxed),
@@ -83,27 +80,25 @@ impl<T: Send + Sync> WatchSender<InOrder, T> for Sender<T> {
 
 impl<T: Send + Sync> WatchReceiver<InOrder, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
-        loop {
-            let changed = self.shared.changed.notified();
+        let next_version = self.shared.value.wait_until(|| {
             let version = self.shared.version.load(Ordering::Relaxed);
             if version != self.seen {
-                self.seen = version;
-                return Ok(());
+                return Some(Ok(version));
             }
-            if self.shared.senders.load(Ordering::Relaxed) == 0 {
-                return Err(RecvError(()));
-            }
-            changed.await;
-        }
+            let is_closed = self.shared.senders.load(Ordering::Relaxed) == 0;
+            is_closed.then_some(Err(RecvError(())))
+        });
+        self.seen = next_version.await?;
+        Ok(())
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.shared.value.read()
+        self.shared.value.borrow()
     }
 
     fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
         self.seen = self.shared.version.load(Ordering::Relaxed);
-        self.shared.value.read()
+        self.shared.value.borrow()
     }
 }
 
@@ -117,23 +112,16 @@ impl<T> Clone for Sender<T> {
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
         if self.0.senders.fetch_sub(1, Ordering::Relaxed) == 1 {
-            self.0.changed.notify_waiters();
+            self.0.value.wake();
         }
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        self.shared.receivers.fetch_add(1, Ordering::Relaxed);
         Self {
             shared: self.shared.clone(),
             seen: self.seen,
         }
-    }
-}
-
-impl<T> Drop for Receiver<T> {
-    fn drop(&mut self) {
-        self.shared.receivers.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -3,8 +3,7 @@
 //! tokio wakes the tasks that watch a value in random order. On a simulated machine, they wake in the order in
 //! which they began to wait.
 
-#[cfg(any(test, feature = "simulation"))]
-pub(crate) mod in_order;
+mod in_order;
 
 use std::convert::Infallible;
 use std::ops::Deref;
