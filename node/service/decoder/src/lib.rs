@@ -58,7 +58,7 @@ pub enum Failed {
     TooCostly,
     #[error("this server is too busy")]
     Busy,
-    #[error("a worker process has failed: {0}")]
+    #[error("a decoder process has failed: {0}")]
     Broken(#[from] io::Error),
 }
 
@@ -97,7 +97,7 @@ pub async fn begin<J: Job>(customer: &str, job: J, input: &[&[u8]]) -> Result<Re
                 customer,
                 job = J::NAME,
                 last_words,
-                "a job of a worker has failed: {failed}"
+                "a job of a decoder has failed: {failed}"
             );
             Err(failed)
         }

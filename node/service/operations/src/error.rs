@@ -46,7 +46,7 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fix {
     /// Advice that is true in each interface.
-    Anywhere(String),
+    Advice(String),
     /// Advice that names commands or flags. Only operators see it.
     Operator(String),
     /// Nothing was changed, and the same request may succeed.
@@ -54,7 +54,7 @@ pub enum Fix {
     /// Check whether the change was made before repeating it.
     LookFirst,
     /// Repeat the request to do the remaining work.
-    GoOn,
+    RepeatToFinish,
     /// Repeat the request, and confirm that queued mail should expire.
     ExpireNow,
     /// Repeat the request, and confirm that the recipients should be removed.

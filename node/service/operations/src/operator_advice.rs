@@ -23,9 +23,9 @@ impl Error {
                 return format!("{why}; an operator can allow that with --private-addresses allow")
                     .into();
             }
-            (Some(Fix::Anywhere(fix) | Fix::Operator(fix)), _) => fix,
+            (Some(Fix::Advice(fix) | Fix::Operator(fix)), _) => fix,
             (Some(Fix::AwaitStart), _) => "look whether it has gone on: holdfast status",
-            (Some(Fix::GoOn), _) => "type the same command again",
+            (Some(Fix::RepeatToFinish), _) => "type the same command again",
             (Some(Fix::ExpireNow), _) => "if that mail should expire, add --expire-now",
             (Some(Fix::ConfirmRemoval), _) => {
                 "check the export; if the names should go, add --confirm-removal"

@@ -52,7 +52,7 @@ impl From<Failed> for Problem {
             Failed::TooCostly => Self::Wrong("it takes too much memory or time to read".to_owned()),
             Failed::Busy => Self::Unable(failed.to_string()),
             Failed::Broken(error) => {
-                tracing::error!("a worker process has failed: {error}");
+                tracing::error!("a decoder process has failed: {error}");
                 Self::Unable("this server cannot decode it".to_owned())
             }
         }
@@ -101,7 +101,7 @@ fn text_for_customers(error: &Error) -> String {
         (Some(Fix::KeepFinishedMail), _) => {
             return "finished mail is kept when your provider has finished the upgrade of this service".to_owned();
         }
-        (Some(Fix::Anywhere(fix)), _) => fix,
+        (Some(Fix::Advice(fix)), _) => fix,
         (Some(Fix::AllowPrivate), _) => "only your provider can allow that",
         (_, Some(Refusal::NotFinalized)) => "your provider has to finish an upgrade first",
         (_, Some(Refusal::AccountLocked)) => "wait, or ask your provider to unlock it",

@@ -345,7 +345,7 @@ mod tests {
                 400,
                 stored(100_000, true),
                 Some(400),
-                "giving way is too slow",
+                "eviction is too slow",
             ),
         ] {
             assert_eq!(share(room, 1_000, stored), share_then, "{why}");

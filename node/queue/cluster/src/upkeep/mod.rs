@@ -190,7 +190,9 @@ async fn evict(replica: Replica) {
                 }
             }
             other => {
-                tracing::info!("finished mail cannot give way now; trying again later: {other:?}");
+                tracing::info!(
+                    "finished mail cannot be evicted now; trying again later: {other:?}"
+                );
                 break;
             }
         }

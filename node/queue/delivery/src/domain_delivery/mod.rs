@@ -71,18 +71,18 @@ enum Primary {
 
 enum Task {
     ConnectionEnded(Ended),
-    Probed {
+    PrimaryProbed {
         began: Instant,
         /// `None`: the route changed before the host answered.
         result: Result<Option<Box<Session>>, Unreachable>,
     },
     /// The other nodes have tried the primary after a failed probe. `Some`: that node reaches it.
-    Asked(Option<NodeId>),
+    OthersProbed(Option<NodeId>),
     /// The other nodes have tried the primary, because this node has had no session for a while.
-    Compared(Compared),
+    ReachCompared(Compared),
     /// The node that tries next in a round.
-    Chosen(Option<NodeId>),
-    Located(Option<ServerName>),
+    NextNodeChosen(Option<NodeId>),
+    ServerLocated(Option<ServerName>),
 }
 
 struct DomainDelivery {
@@ -270,13 +270,13 @@ impl DomainDelivery {
                 Some(task) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     match task {
                         Ok(Task::ConnectionEnded(ended)) => self.connection_ended(ended),
-                        Ok(Task::Probed { began, result }) => self.probed(began, result),
-                        Ok(Task::Asked(other)) => self.asked(other),
-                        Ok(Task::Compared(compared)) => self.compared(&compared),
-                        Ok(Task::Chosen(node)) => self.hand_over_to(node),
-                        Ok(Task::Located(server)) => self.located(server),
+                        Ok(Task::PrimaryProbed { began, result }) => self.probed(began, result),
+                        Ok(Task::OthersProbed(other)) => self.others_probed(other),
+                        Ok(Task::ReachCompared(compared)) => self.reach_compared(&compared),
+                        Ok(Task::NextNodeChosen(node)) => self.hand_over_to(node),
+                        Ok(Task::ServerLocated(server)) => self.located(server),
                         Err(error) => {
-                            tracing::error!(domain = %state.domain(), %error, "a worker failed");
+                            tracing::error!(domain = %state.domain(), %error, "a delivery connection or a probe failed");
                             self.connection_ended(Ended::Lost);
                         }
                     }
@@ -297,7 +297,8 @@ impl DomainDelivery {
             return Some(due);
         }
         let chosen = self.state.choose_node();
-        self.tasks.spawn(async move { Task::Chosen(chosen.await) });
+        self.tasks
+            .spawn(async move { Task::NextNodeChosen(chosen.await) });
         None
     }
 
@@ -326,7 +327,7 @@ impl DomainDelivery {
         location.looked_at = Some(Instant::now());
         let state = Arc::clone(&self.state);
         self.tasks
-            .spawn(async move { Task::Located(ServerName::of(&state.destination).await) });
+            .spawn(async move { Task::ServerLocated(ServerName::of(&state.destination).await) });
     }
 
     fn located(&mut self, server: Option<ServerName>) {

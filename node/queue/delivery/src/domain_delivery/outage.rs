@@ -84,7 +84,7 @@ impl DomainDelivery {
                     self.tasks.spawn(async move {
                         let result =
                             Session::open(&state, PROBE_WAIT_MAX, &SessionNeeds::default()).await;
-                        Task::Probed {
+                        Task::PrimaryProbed {
                             began: now,
                             result: result.map(|session| session.map(Box::new)),
                         }
@@ -301,11 +301,11 @@ impl DomainDelivery {
             if let Err(error) = recorded.await {
                 tracing::error!(%error, "the state of a primary was not recorded");
             }
-            Task::Asked(other)
+            Task::OthersProbed(other)
         });
     }
 
-    pub(super) fn asked(&mut self, other: Option<NodeId>) {
+    pub(super) fn others_probed(&mut self, other: Option<NodeId>) {
         if let Primary::Down(outage) = &mut self.primary {
             outage.ask_at = Some(Instant::now() + ASK_OTHERS_INTERVAL);
             outage.has_asked_others = true;
@@ -329,8 +329,9 @@ impl DomainDelivery {
         let compare_at = &mut self.sessionless.as_mut()?.compare_at;
         if compare_at.take_if(|at| *at <= Instant::now()).is_some() {
             let state = Arc::clone(state);
-            self.tasks
-                .spawn(async move { Task::Compared(health::compare(&state.destination).await) });
+            self.tasks.spawn(async move {
+                Task::ReachCompared(health::compare(&state.destination).await)
+            });
         }
         *compare_at
     }
@@ -342,7 +343,7 @@ impl DomainDelivery {
         });
     }
 
-    pub(super) fn compared(&mut self, compared: &Compared) {
+    pub(super) fn reach_compared(&mut self, compared: &Compared) {
         let state = Arc::clone(&self.state);
         if self
             .sessionless

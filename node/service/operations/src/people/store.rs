@@ -203,7 +203,8 @@ impl Editor<'_> {
     /// whether a part is saved.
     async fn store_in_pieces(self, change: Change) -> Result<(), Error> {
         let partly = |error: Error| {
-            Error::unfinished(format!("only a part is saved: {}", error.brief())).with(Fix::GoOn)
+            Error::unfinished(format!("only a part is saved: {}", error.brief()))
+                .with(Fix::RepeatToFinish)
         };
         let mut has_begun = !change.recipients.is_empty();
         if has_begun {

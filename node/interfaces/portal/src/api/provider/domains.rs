@@ -396,7 +396,7 @@ pub(super) async fn claim(
     if query::domain(&portal.cluster.view(), &domain)?.is_some() {
         let fix = "a claim only takes a name from an order that is not proven; a cancelled domain is free after 24 hours";
         return Err(Error::from(Refusal::DomainExists)
-            .with(Fix::Anywhere(fix.to_owned()))
+            .with(Fix::Advice(fix.to_owned()))
             .into());
     }
     Ok(Json(

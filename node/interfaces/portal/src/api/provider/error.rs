@@ -17,7 +17,7 @@ impl From<Error> for Failure {
             }
             Some(Refusal::DomainExists) => {
                 return match &error.fix {
-                    Some(Fix::Anywhere(fix)) => Self::conflict(
+                    Some(Fix::Advice(fix)) => Self::conflict(
                         "other_owner",
                         &format!("another customer has ordered the domain; {fix}"),
                     ),
@@ -69,10 +69,10 @@ impl From<Error> for Failure {
 fn text(error: Error) -> String {
     let missing = |what: &str| format!("No such {what}. See: GET /api/v1/operator/{what}s");
     let fix = match (&error.fix, error.reason) {
-        (Some(Fix::Anywhere(fix)), _) => fix,
+        (Some(Fix::Advice(fix)), _) => fix,
         (Some(Fix::TryAgain), _) => "nothing was changed, try again",
         (Some(Fix::LookFirst), _) => "it may still happen: look before trying again",
-        (Some(Fix::GoOn), _) => "send the same request again",
+        (Some(Fix::RepeatToFinish), _) => "send the same request again",
         (Some(Fix::ExpireNow), _) => "only an operator can let that mail expire",
         (Some(Fix::ConfirmRemoval), _) => {
             "check the export; if the names should go, send `confirm_removal`"

@@ -52,7 +52,7 @@ pub fn place<'a>(
             let fix = format!(
                 "if the name is this customer's, add this line to its zone, and order it again: {record}"
             );
-            return Err(Error::from(Refusal::DomainExists).with(Fix::Anywhere(fix)));
+            return Err(Error::from(Refusal::DomainExists).with(Fix::Advice(fix)));
         }
         retired::purge_before_reuse(cluster, person, &domain).await?;
         for command in [
@@ -153,7 +153,7 @@ pub async fn prove(
         let fix = format!("add this line to the zone: {}", proof::record(&order));
         return Err(Error::from(Refusal::NotProven)
             .reworded(why)
-            .with(Fix::Anywhere(fix)));
+            .with(Fix::Advice(fix)));
     }
     proof::accept(cluster, person, &order).await
 }

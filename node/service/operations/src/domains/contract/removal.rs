@@ -62,7 +62,7 @@ fn ensure_removable(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
 pub(crate) fn may_go_on(began: Instant) -> Result<(), Error> {
     if began.elapsed() > PURGE_TIME_MAX {
         let why = "a part of its finished mail is purged, and more is left";
-        return Err(Error::unfinished(why).with(Fix::GoOn));
+        return Err(Error::unfinished(why).with(Fix::RepeatToFinish));
     }
     Ok(())
 }
