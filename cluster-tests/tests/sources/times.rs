@@ -8,11 +8,12 @@ const PORTAL: &str = "node/interfaces/portal/";
 const EXEMPT: [&str; 3] = ["src/web/time/", "templates/time_zone.html", "src/api/"];
 
 /// Other ways to write a time, each with the files that need it for another purpose.
-const OTHER_WAYS: [(&str, &[&str]); 7] = [
+const OTHER_WAYS: [(&str, &[&str]); 8] = [
     // A column of a CSV file.
     ("rfc3339", &["src/customer/inbox_admin/sheet.rs"]),
-    // Only `web::html` marks the times of a page.
-    (".render()", &["src/web/problem.rs"]),
+    // A time that reaches a page as a string stays in UTC.
+    (".minute()", &[]),
+    ("Timestamp::minute", &[]),
     (".civil()", &[]),
     ("strftime", &[]),
     ("toLocale", &[]),
@@ -39,11 +40,12 @@ fn the_rule_finds_a_second_clock() {
     for text in [
         "Since (UTC)",
         "{{ at.rfc3339() }}",
+        "{{ at.minute() }}",
         "<input type=\"datetime-local\">",
     ] {
         assert_eq!(faults("templates/a.html", text).len(), 1, "{text}");
     }
-    assert!(faults("templates/a.html", "{{ at.minute() }}").is_empty());
+    assert!(faults("templates/a.html", "{{ at|time }}").is_empty());
 }
 
 fn faults(path: &str, text: &str) -> Vec<String> {
@@ -53,7 +55,9 @@ fn faults(path: &str, text: &str) -> Vec<String> {
     }
     for (way, allowed) in OTHER_WAYS {
         if text.contains(way) && !allowed.contains(&path) {
-            found.push(format!("{path} has `{way}`: use web::time and web::html"));
+            found.push(format!(
+                "{path} has `{way}`: use a filter of web/filters.rs"
+            ));
         }
     }
     if path.ends_with(".html") && text.contains("UTC") {

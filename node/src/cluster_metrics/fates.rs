@@ -6,7 +6,7 @@ use std::fmt;
 use holdfast_ledger::{FateCounts, FinishedCounts, KvError, KvRead, State, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::state::backlog::{self, COUNTED_MAX};
-use holdfast_operations::mail_search::finished;
+use holdfast_operations::mail_search::list_owner;
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -44,7 +44,7 @@ fn in_grace(view: &dyn KvRead, now: Timestamp) -> Result<Vec<(String, f64)>, KvE
     for domain in query::all(view, query::domains_with_mail, Domain::clone) {
         let domain = domain?;
         if backlog::needs_grace(view, &domain, now)? {
-            owners.insert(finished::owner(view, &domain)?);
+            owners.insert(list_owner(view, &domain)?);
         }
         if owners.len() == LABELLED_MAX {
             break;

@@ -191,12 +191,13 @@ fn drains_beside_a_broken_link(run: &mut Run, page: &Page<'_>, at: &str) {
     run.cut(&BTreeSet::from([(2, 3), (3, 2)]));
     look(page, "broken-link", BROKEN);
     let marked = "return document.querySelectorAll('.map .link.broken').length";
-    assert_eq!(page.run(marked), 1);
+    wait_for("the mark", || (page.run(marked) == 1).then_some(()));
+    assert_eq!(page.text().matches("n2 cannot reach").count(), 1);
     page.click("a[href='/nodes/n1']");
-    page.press("Drain");
-    wait_for("the safety check", || {
-        page.url().contains("/actions/drain").then_some(())
-    });
+    look(page, "needed-node", "Do not stop n1 now");
+    let buttons = "return document.querySelectorAll('form[action=\"/actions/drain\"]').length";
+    assert_eq!(page.run(buttons), 0);
+    page.go(&format!("{at}/actions/drain?name=n1"));
     look(page, "unsafe-drain", "cannot reach");
     assert!(!page.text().contains("Drain the node"));
 

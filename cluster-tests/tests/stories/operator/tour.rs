@@ -57,6 +57,15 @@ fn a_newcomer_reads_and_answers_mail_in_an_outage_and_sees_it_arrive() {
         laptop.go(link("portal"));
         laptop.expect("Your server is down");
         laptop.picture("tour-portal");
+        laptop.follow("Inboxes");
+        laptop.expect("Ben Okafor");
+        laptop.picture("tour-people");
+        laptop.follow("Outages");
+        laptop.expect("We kept and delivered 84 messages. Delivery took");
+        laptop.expect("All mail was delivered");
+        laptop.picture("tour-outages");
+        laptop.go(link("portal"));
+        laptop.expect("Your server is down");
         let console = browser.open(LAPTOP, true);
         console.go(link("console"));
         console.expect("riverside.example");

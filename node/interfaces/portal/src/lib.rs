@@ -13,7 +13,6 @@
 //! | `costs.rs` | the limits of each kind of route: rate, size and memory |
 //! | `page/` | frame, style and brand of the customers' pages and the inboxes |
 //! | `domain_status/` | the facts about a domain that pages and API show |
-//! | `search/` | finds messages |
 //! | `reading/` | decides who may read a message's content, and shows it |
 //! | `single_sign_on/` | sign-in through a company's OpenID Connect issuer |
 //! | `sandbox.rs` | sign-in without a password, for `holdfast dev --tour` |
@@ -30,7 +29,6 @@ mod inbox;
 mod page;
 mod reading;
 mod sandbox;
-mod search;
 mod single_sign_on;
 mod web;
 
@@ -57,13 +55,13 @@ use holdfast_net::tls::WebServer;
 use holdfast_operations::accounts::oidc::RelyingParty;
 use holdfast_operations::accounts::reset::Resets;
 use holdfast_operations::accounts::{Authenticator, SessionKey};
-use holdfast_operations::mail_search::Tally;
+use holdfast_operations::mail_search::{Tally, expire_index};
 use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_system::compute::Pool;
 use holdfast_system::spawn;
 use holdfast_transport::primary::relay::Relay;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -73,12 +71,11 @@ use api::failure;
 use costs::{LOGO, PUBLIC};
 use customer::account::sign_in;
 use customer::session;
-use customer::settings::grace;
 use domain_status::cache::Cache;
 use domain_status::copies::Copies;
+use domain_status::grace;
 use domain_status::replies;
 use page::brand;
-use search::index;
 
 /// The thread pool for requests. A client chooses the size of a form, a list or a search, so this work stays off the
 /// threads that carry mail. A connection has one request at a time.
@@ -117,9 +114,6 @@ struct Portal {
     dmarc: replies::DmarcCache,
     previews: Arc<reading::preview::Previews>,
     colleagues: Cache<Domain, Arc<[inbox::address_book::Contact]>>,
-    index: Arc<index::Index>,
-    /// Lets one domain at a time be indexed in the background.
-    preparing: Arc<Semaphore>,
     /// True while the node stops, is drained or is behind. Open pages then connect to another node.
     stopping: watch::Receiver<bool>,
 }
@@ -147,8 +141,7 @@ pub fn run(options: Options, cluster: Cluster, stop: CancellationToken) -> BoxFu
     Box::pin(async move {
         let copies = Copies::default();
         let _asking = AbortOnDropHandle::new(spawn(copies.clone().poll(cluster.clone())));
-        let index = Arc::<index::Index>::default();
-        let _tidying = AbortOnDropHandle::new(spawn(index.clone().expire_blocks()));
+        let _tidying = AbortOnDropHandle::new(spawn(expire_index(cluster.clone())));
         let previews = Arc::<reading::preview::Previews>::default();
         let _expiring = AbortOnDropHandle::new(spawn(previews.clone().expire()));
         let closing = cluster.closing(&stop);
@@ -163,8 +156,6 @@ pub fn run(options: Options, cluster: Cluster, stop: CancellationToken) -> BoxFu
         );
         let portal = Arc::new(Portal {
             resets: options.password_reset.then_some(resets),
-            index,
-            preparing: Arc::new(Semaphore::new(1)),
             stopping,
             url: options.url,
             sandbox_key: options.sandbox_key,
@@ -229,7 +220,9 @@ impl Portal {
     fn session_key(&self) -> Result<SessionKey, Problem> {
         let key = session_key(&self.cluster.view())?;
         key.ok_or_else(|| {
-            Problem::Unable("this node has just joined, and does not have all data yet".to_owned())
+            Problem::Unable(
+                "this server has just joined, and does not have all data yet".to_owned(),
+            )
         })
     }
 }
@@ -289,7 +282,7 @@ async fn refuse_if_unavailable(
     let problem = match portal.cluster.may_answer_people() {
         Err(behind) => Some(Problem::from(behind)),
         Ok(()) => portal.stopping.borrow().then(|| {
-            let why = "this node is under maintenance, and another node takes over";
+            let why = "this server is under maintenance, and another takes over";
             Problem::Unable(why.to_owned())
         }),
     };

@@ -39,13 +39,13 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NoQuorum => "too few nodes answer",
-            Self::Stalled => "the nodes cannot store it",
-            Self::NoRoom => "the disks of the nodes are nearly full",
+            Self::NoQuorum => "too few of our servers answer",
+            Self::Stalled => "our servers cannot store it",
+            Self::NoRoom => "the disks of our servers are nearly full",
             Self::LargeUser => {
                 "the disks are nearly full, and this domain is among those that store most"
             }
-            Self::Rehearsal => "this cluster is a rehearsal of a restore",
+            Self::Rehearsal => "this service is a rehearsal of a restore",
         })
     }
 }

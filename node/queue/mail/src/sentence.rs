@@ -29,6 +29,13 @@ impl Sentence {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+
+    /// Joins sentences, with a space between them.
+    pub fn paragraph(sentences: impl IntoIterator<Item = impl Into<Self>>) -> Self {
+        let sentences = sentences.into_iter().map(Into::into);
+        let joined = sentences.reduce(|text: Self, next| text + " " + next);
+        joined.unwrap_or_default()
+    }
 }
 
 impl From<Part> for Sentence {

@@ -1,5 +1,6 @@
 //! Access to the machine. This file has the clock and random bytes. The modules have tasks (`task.rs`), thread pools
-//! (`compute.rs`), periodic work (`ticker.rs`), the limit on open files (`open_files.rs`) and the log (`log.rs`).
+//! (`compute.rs`), periodic work (`ticker.rs`), fair locks (`turns.rs`), the limit on open files (`open_files.rs`) and
+//! the log (`log.rs`).
 //!
 //! A simulation can replace the machine behind these functions. A test thread with a simulated machine gets the
 //! time and the random numbers of that machine; every other thread gets the real ones. Elapsed time comes from
@@ -15,6 +16,7 @@ pub mod pace;
 pub mod simulated;
 mod task;
 pub mod ticker;
+pub mod turns;
 
 use holdfast_mail::Timestamp;
 

@@ -42,7 +42,7 @@ pub enum Error {
     /// has.
     #[error("{0} has no public address: it is unknown, or private")]
     NotPublic(String),
-    #[error("{1}, an address of {0}, is a node of this cluster")]
+    #[error("{1}, an address of {0}, is one of our own servers")]
     Node(String, IpAddr),
     #[error("{0}: {1}")]
     Connection(SocketAddr, std::io::Error),

@@ -1,6 +1,7 @@
 //! Why an operation failed. Each interface maps this error once, and words the fix in its own terms.
 
 use holdfast_cluster::ProposeError;
+use holdfast_cluster::acceptor::NotAccepted;
 use holdfast_cluster::membership::MembershipError;
 use holdfast_ledger::{KvError, Refusal};
 use holdfast_mail::{Advised, Domain};
@@ -113,6 +114,25 @@ impl Error {
         self.brief.as_deref().unwrap_or(&self.why)
     }
 
+    /// Like [`Self::brief`]. What went wrong between the nodes is only logged, because customers cannot act on it.
+    #[must_use]
+    pub fn for_customers(&self) -> &str {
+        let why = match (self.kind, self.reason, &self.fix) {
+            (_, Some(Refusal::NotFinalized), _) => {
+                return "your provider has to finish an upgrade first";
+            }
+            (Kind::Unavailable, _, Some(Fix::TryAgain)) => {
+                "our servers are busy, or too few of them answer"
+            }
+            (Kind::InDoubt, ..) => "it is not known whether it was done, so check that first",
+            (Kind::Unfinished, ..) => "only a part is saved",
+            (Kind::Unreadable, ..) => "this server cannot read its state",
+            _ => return self.brief(),
+        };
+        tracing::info!(why = self.why, "a customer's request has failed");
+        why
+    }
+
     #[must_use]
     pub fn reworded(self, why: String) -> Self {
         let brief = None;
@@ -157,6 +177,15 @@ impl From<ProposeError> for Error {
         match error {
             ProposeError::NotProposed(why) => Self::unavailable(why).with(Fix::TryAgain),
             ProposeError::Unknown(why) => Self::in_doubt(why).with(Fix::LookFirst),
+        }
+    }
+}
+
+impl From<NotAccepted> for Error {
+    fn from(why: NotAccepted) -> Self {
+        match why {
+            NotAccepted::ByLedger(_) => Self::unavailable(why),
+            _ => Self::unavailable(why).with(Fix::TryAgain),
         }
     }
 }

@@ -9,10 +9,10 @@
 //! | `domains/` | a domain from its order to its removal: settings, recipients and their sources, state, DNS checks |
 //! | `provider/`, `erasure/` | what a provider sells, bills and shows; the end of a customer |
 //! | `accounts/`, `audit.rs` | passwords, codes, sessions and tokens; who changed what |
-//! | `self_service/` | what customers do alone: pause delivery, change their server, invite colleagues |
+//! | `self_service/` | what customers do alone: pause or start delivery, change their server, invite colleagues |
 //! | `people/` | a domain's people, from a file, a form or its source |
 //! | `inbox_links/` | links to inboxes, and their mail: by a button, on request, or automatically in an outage |
-//! | `mail_search/`, `mail_action/` | lists of mail, and actions on it |
+//! | `mail_search/`, `mail_action/` | the one row of mail, its lists and searches; actions on mail |
 //! | `whereabouts/` | why a message waits or how it ended, in one sentence for each recipient |
 //! | `pickup/` | customers ask for their mail or fetch it: finger, ATRN, the portal |
 //! | `watch/`, `notices/` | reads the zones, surveys all states, and announces events; their targets, texts and forms |
@@ -33,6 +33,7 @@
 //! | When does a fetched list count? | `domains/recipient_source/mod.rs`, `ledger/src/customers/source/mod.rs` |
 //! | How is a domain's setting typed, and what do programs read? | `domains/settings/mod.rs` |
 //! | Where is a changed setting committed? | `domains/settings/commit.rs`, called by `domains/change.rs` |
+//! | What may a reader see in a list of mail? | `mail_search/rights.rs` |
 //! | Which recipients does an action on mail change? | `mail_action/plan.rs`, `ledger/src/mail/queue/dispose.rs` |
 
 pub mod accounts;

@@ -2,9 +2,10 @@
 
 use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, KvRead, Outage, Refusal, level, query};
+use holdfast_mail::Sentence;
 use holdfast_operations::Error;
 use holdfast_operations::domains::contract::retired;
-use holdfast_operations::domains::explain;
+use holdfast_operations::domains::explain::{self, Units};
 use holdfast_operations::domains::names::record;
 use holdfast_operations::domains::state::Audience;
 use holdfast_operations::domains::summary::{Stage, Summary};
@@ -16,11 +17,15 @@ pub async fn summary(cluster: &Cluster, name: &str) -> Result<Summary, Error> {
 }
 
 /// What happens to the domain's mail now, and why.
-pub fn sentences(view: &dyn KvRead, summary: &Summary) -> Result<Vec<String>, KvError> {
+pub fn sentences(
+    view: &dyn KvRead,
+    summary: &Summary,
+    units: Units,
+) -> Result<Vec<Sentence>, KvError> {
     let order = &summary.reference;
     Ok(match &summary.stage {
-        Stage::Proven(record) => explain::sentences(view, record, Audience::Operator)?,
-        Stage::Ordered(_) => vec![format!("A billing system has ordered it as {order:?}.")],
+        Stage::Proven(record) => explain::sentences(view, record, Audience::Operator, units)?,
+        Stage::Ordered(_) => vec![format!("A billing system has ordered it as {order:?}.").into()],
     })
 }
 

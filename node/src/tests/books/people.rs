@@ -10,7 +10,7 @@ use holdfast_ledger::{Command, Disposal, PolicyChange, Reply, State, query};
 use holdfast_mail::{Address, Authentication, Envelope, Proof, Recipient, ReversePath};
 use holdfast_operations::Person;
 use holdfast_operations::mail_action::{self, Action, Selection};
-use holdfast_operations::mail_search::{self, Wanted};
+use holdfast_operations::mail_search::{MailFilter, Rights, Search};
 use holdfast_system::random;
 use tokio::time::{Instant, sleep};
 
@@ -177,26 +177,23 @@ async fn act(cluster: &Cluster, how: Disposal, states: &[State], selection: Sele
 
 /// Acts on the first row of a list whose recipients cannot change their rows before the command arrives.
 async fn end_a_row(cluster: &Cluster, history: &Shared, how: Disposal, state: State) {
-    let wanted = Wanted {
-        states: vec![state],
-        ..Wanted::default()
-    };
-    let rows = mail_search::page(&cluster.view(), &domain(), &wanted, None, 50).unwrap();
+    let search = Search::new(Rights::operator(), MailFilter::in_states([state]));
+    let page = search.oldest(&cluster.view(), &domain(), None, 50).unwrap();
     let chosen = with(history, |books| {
-        rows.mail.iter().find_map(|row| {
-            let number = books.number_of(row.envelope.id);
+        page.rows.iter().find_map(|row| {
+            let number = books.number_of(row.id);
             let message = &books.messages[number];
             let is_settled = match state {
                 State::Refused => !message.is_spam,
                 _ => message.to.len() == 1,
             };
             is_settled.then(|| {
-                let shown = || row.recipients().map(|to| (number, to));
+                let shown = || row.addresses().map(|to| (number, to.to_owned()));
                 books.ended_by_hand.extend(shown());
                 if how == Disposal::Delete {
                     books.deleted.extend(shown());
                 }
-                row.envelope.id
+                row.id
             })
         })
     });

@@ -10,7 +10,7 @@ use holdfast_ledger::{
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{MessageId, Proof};
-use holdfast_operations::mail_search::{self, Wanted};
+use holdfast_operations::mail_search::{self, MailFilter, Rights, Search};
 
 use super::{Answer, Books, Who, domain};
 
@@ -196,32 +196,10 @@ impl Books {
 
 /// The number of rows in the list of a state, and their recipients.
 fn listed(view: &dyn KvRead, state: State) -> (u64, Vec<(MessageId, String)>) {
-    let wanted = Wanted {
-        states: vec![state],
-        ..Wanted::default()
-    };
-    let rows: Vec<(MessageId, Vec<String>)> = if state.is_finished() {
-        let page = mail_search::finished::page(view, &domain(), &wanted, None, ALL).unwrap();
-        let addresses = |mail: &Finished| {
-            mail.recipients
-                .iter()
-                .map(|to| to.address.clone())
-                .collect()
-        };
-        page.mail
-            .iter()
-            .map(|it| (it.mail.message, addresses(&it.mail)))
-            .collect()
-    } else {
-        let page = mail_search::page(view, &domain(), &wanted, None, ALL).unwrap();
-        page.mail
-            .iter()
-            .map(|it| (it.envelope.id, it.recipients().collect()))
-            .collect()
-    };
-    let count = rows.len() as u64;
+    let search = Search::new(Rights::operator(), MailFilter::in_states([state]));
+    let rows = search.oldest(view, &domain(), None, ALL).unwrap().rows;
     let recipients = rows
-        .into_iter()
-        .flat_map(|(id, to)| to.into_iter().map(move |to| (id, to)));
-    (count, recipients.collect())
+        .iter()
+        .flat_map(|row| row.addresses().map(|to| (row.id, to.to_owned())));
+    (rows.len() as u64, recipients.collect())
 }

@@ -22,7 +22,7 @@ use holdfast_operations::accounts::issuer;
 use holdfast_operations::domains::change::{self, Change, Changed};
 use holdfast_operations::domains::check;
 use holdfast_operations::domains::contract::retired;
-use holdfast_operations::domains::explain::{BY_MX, REFUSED_MAX};
+use holdfast_operations::domains::explain::{BY_MX, REFUSED_MAX, Units};
 use holdfast_operations::domains::lifetime::Shortened;
 use holdfast_operations::domains::names::{current_record, parse};
 use holdfast_operations::domains::state::{Audience, DomainState};
@@ -38,7 +38,7 @@ pub(super) fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::Domai
     let problems = state.problems.iter().map(|problem| wire::Problem {
         word: problem.kind.word().to_owned(),
         since_ms: problem.since.map_or(0, |since| since.0),
-        what: problem.kind.what(now()),
+        what: problem.kind.what(now()).to_string(),
         fix: problem.kind.fix(domain, Audience::Operator),
     });
     wire::DomainState {
@@ -56,8 +56,9 @@ fn brief_state_to_wire(state: &DomainState) -> wire::DomainState {
 }
 
 fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError> {
+    let says = report::sentences(view, &summary, Units::AsTyped)?;
     Ok(wire::Domain {
-        says: report::sentences(view, &summary)?,
+        says: says.iter().map(ToString::to_string).collect(),
         state: Some(state_to_wire(&summary.name, &summary.state)),
         ..brief_to_wire(view, summary)?
     })
@@ -126,7 +127,11 @@ pub(super) fn shortened_to_wire(shortened: &Shortened) -> wire::Shortened {
         lifetime_before_ms: shortened.before.map_or(0, ms),
         first_expires_ms: shortened.first.unwrap_or_else(now).0,
         grace_until_ms: shortened.grace_until.map_or(0, |until| until.0),
-        says: shortened.sentences(),
+        says: shortened
+            .sentences()
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
     }
 }
 

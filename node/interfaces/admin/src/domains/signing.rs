@@ -54,7 +54,7 @@ fn keys(cluster: &Cluster, domain: &Domain) -> Result<wire::SigningKeys, Error> 
         made_at_ms: key.made_at.0,
         signs_from_ms: key.signs_from.map_or(0, |at| at.0),
         remove_from_ms: key.remove_from.map_or(0, |at| at.0),
-        sentence: key.sentence,
+        sentence: key.sentence.to_string(),
     };
     let keys = signing::keys(cluster, domain)?;
     Ok(wire::SigningKeys {

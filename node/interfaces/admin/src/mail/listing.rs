@@ -3,11 +3,12 @@
 use holdfast_admin_proto as wire;
 use holdfast_cluster::{NodeReport, now};
 use holdfast_context::Cluster;
-use holdfast_ledger::{Content, Ended, Fate, Finished, KvError, Silence, level, query};
-use holdfast_mail::{Domain, Envelope};
-use holdfast_operations::mail_search::{Found, Listed, State, Walk};
+use holdfast_ledger::{Content, Ended, Fate, KvError, KvRead, Policy, Silence, level, query};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::mail_search::{MailRow, Rights, Search, Stage, State, Walk};
+use holdfast_operations::whereabouts::{Tried, why_queued};
 use holdfast_operations::{Error, mail_action};
-use holdfast_reports::{ResultStream, status};
+use holdfast_reports::ResultStream;
 use holdfast_system::spawn;
 use tokio::sync::mpsc;
 
@@ -27,11 +28,11 @@ pub(crate) async fn list(
         0 => usize::MAX,
         limit => usize::try_from(limit).unwrap_or(usize::MAX),
     };
-    let wanted = mail::wanted(request)?;
-    if wanted.has_finished_states() && cluster.level() < level::FATES {
+    let filter = mail::filter(request)?;
+    if filter.has_finished_states() && cluster.level() < level::FATES {
         return Err(mail_action::needs_upgrade());
     }
-    let walk = Walk::new(wanted, only);
+    let walk = Walk::new(Search::new(Rights::operator(), filter), only);
     let with_progress = request.with_progress;
     let (out, mails) = mpsc::channel(64);
     spawn(async move {
@@ -58,27 +59,25 @@ async fn send(
         && !out.is_closed()
         && let Some(page) = walk.next_in(cluster, PAGE.min(limit)).await?
     {
-        for found in page.into_iter().take(limit) {
-            limit -= 1;
-            let mut mail = found_to_wire(&found);
-            if let Found::Mail {
-                domain,
-                mail: listed,
-            } = &found
-            {
-                if listed.state == State::Queued && reports.is_none() {
-                    let all = reports.insert(cluster.reports_with_tries().await);
-                    let silent = all.iter().filter(|report| report.status.is_err());
-                    mail.silent_nodes = silent.map(|it| it.member.name.clone()).collect();
+        let mut silent_nodes = Vec::new();
+        if reports.is_none() && page.iter().any(is_queued) {
+            let all = reports.insert(cluster.reports_with_tries().await);
+            let silent = all.iter().filter(|report| report.status.is_err());
+            silent_nodes.extend(silent.map(|it| it.member.name.clone()));
+        }
+        let rows = &page[..page.len().min(limit)];
+        limit -= rows.len();
+        for rows in rows.chunk_by(|a, b| a.domain == b.domain) {
+            let reports = reports.as_deref().unwrap_or_default();
+            let queue = Queue::read(&cluster.view(), &rows[0].domain, reports, cluster.time())?;
+            for row in rows {
+                let mut mail = row_to_wire(row, &queue);
+                if is_queued(row) {
+                    mail.silent_nodes = std::mem::take(&mut silent_nodes);
                 }
-                let read =
-                    add_retry_and_expiry(cluster, reports.as_deref(), domain, listed, &mut mail);
-                if let Err(error) = read {
-                    tracing::error!(%domain, "why mail waits cannot be read: {}", error.0);
+                if out.send(Ok(mail)).await.is_err() {
+                    return Ok(());
                 }
-            }
-            if out.send(Ok(mail)).await.is_err() {
-                return Ok(());
             }
         }
         let (messages, all) = walk.progress(&cluster.view())?;
@@ -94,102 +93,81 @@ async fn send(
     Ok(())
 }
 
-/// Adds why a message is queued, how its primary was tried, and when the message expires.
-fn add_retry_and_expiry(
-    cluster: &Cluster,
-    reports: Option<&[NodeReport]>,
-    domain: &Domain,
-    listed: &Listed,
-    mail: &mut wire::Mail,
-) -> Result<(), KvError> {
-    let view = cluster.view();
-    let end = listed.expires_at(&query::policy(&view, domain)?);
-    mail.expires_at_ms = end.map_or(0, |at| at.0);
-    if listed.state != State::Queued {
-        return Ok(());
-    }
-    let tried = status::Tried::of(reports.unwrap_or_default(), domain);
-    mail.tries = tried.failed;
-    mail.next_try_ms = tried.next_ms;
-    mail.why = tried.why;
-    let reach = query::reach(&view, domain)?;
-    if let Some(why) = reach.and_then(|reach| reach.down) {
-        mail.why = holdfast_mail::released::down_reason(&why).cause;
-    }
-    Ok(())
+fn is_queued(row: &MailRow) -> bool {
+    row.state == State::Queued && row.queue_entry().is_some()
 }
 
-fn found_to_wire(found: &Found) -> wire::Mail {
-    match found {
-        Found::Mail { domain, mail } => {
-            let row = &mail.row;
-            wire::Mail {
-                recipients: mail.recipients().collect(),
-                attempts: row.attempts,
-                last_reply: row.last_reply.clone(),
-                state: mail.state.as_str().into(),
-                retry_at_ms: row.retry_at.map_or(0, |at| at.0),
-                discard_at_ms: row.discard_at.map_or(0, |at| at.0),
-                unnotified: mail.unnotified.iter().map(unnotified).collect(),
-                ..envelope_to_wire(domain, &mail.envelope)
-            }
-        }
-        Found::Notification {
-            domain,
-            report,
-            envelope,
-        } => wire::Mail {
-            attempts: report.attempts,
-            last_reply: report.last_reply.clone(),
-            state: "notification".into(),
-            retry_at_ms: report.next_at.0,
-            ..envelope_to_wire(domain, envelope)
-        },
-        Found::Finished {
-            domain,
-            mail: listed,
-        } => {
-            let mail = &listed.mail;
-            let all = || listed.mail.recipients.iter();
-            let last = all().max_by_key(|to| to.at);
-            wire::Mail {
-                id: mail.message.to_string(),
-                domain: domain.to_string(),
-                reverse_path: mail.reverse_path.clone(),
-                recipients: all().map(|to| to.address.clone()).collect(),
-                bytes: mail.len,
-                received_at_ms: mail.received_at.0,
-                now_ms: now().0,
-                last_reply: last.map(|to| to.reply.clone()).unwrap_or_default(),
-                state: listed.state.as_str().into(),
-                fates: all().map(fate).collect(),
-                kept: Some(kept(mail)),
-                ..wire::Mail::default()
-            }
-        }
+/// What all open rows of a domain share.
+struct Queue {
+    policy: Policy,
+    tried: Tried,
+    why: String,
+}
+
+impl Queue {
+    fn read(
+        view: &dyn KvRead,
+        domain: &Domain,
+        reports: &[NodeReport],
+        now: Timestamp,
+    ) -> Result<Self, KvError> {
+        let tried = Tried::of(reports, domain);
+        Ok(Self {
+            policy: query::policy(view, domain)?,
+            why: why_queued(view, domain, &tried, now)?,
+            tried,
+        })
     }
 }
 
-fn envelope_to_wire(domain: &Domain, envelope: &Envelope) -> wire::Mail {
-    wire::Mail {
-        id: envelope.id.to_string(),
-        domain: domain.to_string(),
-        reverse_path: envelope.reverse_path.as_str().into(),
-        recipients: envelope
-            .recipients
-            .iter()
-            .map(|to| to.address.to_string())
-            .collect(),
-        bytes: envelope.body.len,
-        received_at_ms: envelope.received_at.0,
+fn row_to_wire(row: &MailRow, queue: &Queue) -> wire::Mail {
+    let mut mail = wire::Mail {
+        id: row.id.to_string(),
+        domain: row.domain.to_string(),
+        reverse_path: row.sender.clone(),
+        recipients: row.addresses().map(str::to_owned).collect(),
+        bytes: row.bytes,
+        received_at_ms: row.received_at.0,
         now_ms: now().0,
+        state: row.state.as_str().into(),
+        expires_at_ms: row.expires_at(&queue.policy).map_or(0, |at| at.0),
+        unnotified: row.unnotified().map(unnotified).collect(),
+        fates: row.fates().map(fate).collect(),
         ..wire::Mail::default()
+    };
+    match &row.stage {
+        Stage::Open(entry) => {
+            mail.attempts = entry.attempts;
+            mail.last_reply.clone_from(&entry.last_reply);
+            mail.retry_at_ms = entry.retry_at.map_or(0, |at| at.0);
+            mail.discard_at_ms = entry.discard_at.map_or(0, |at| at.0);
+        }
+        Stage::Notification(report) => {
+            mail.state = "notification".into();
+            mail.attempts = report.attempts;
+            mail.last_reply.clone_from(&report.last_reply);
+            mail.retry_at_ms = report.next_at.0;
+        }
+        Stage::Finished {
+            content,
+            listed_until,
+        } => {
+            let last = row.fates().max_by_key(|to| to.at);
+            mail.last_reply = last.map(|to| to.reply.clone()).unwrap_or_default();
+            mail.kept = Some(kept(*content, *listed_until));
+        }
     }
+    if is_queued(row) {
+        mail.tries = queue.tried.failed;
+        mail.next_try_ms = queue.tried.next_ms;
+        mail.why.clone_from(&queue.why);
+    }
+    mail
 }
 
-pub(crate) fn unnotified((address, why): &(String, Silence)) -> wire::MailUnnotified {
+pub(crate) fn unnotified((address, why): (&str, Silence)) -> wire::MailUnnotified {
     wire::MailUnnotified {
-        address: address.clone(),
+        address: address.to_owned(),
         silence: why.word().into(),
         says: why.to_string(),
     }
@@ -220,8 +198,8 @@ pub(crate) fn fate(to: &Ended) -> wire::MailFate {
     shown
 }
 
-pub(crate) fn kept(mail: &Finished) -> wire::MailKept {
-    let (content, content_until_ms) = match mail.content {
+pub(crate) fn kept(content: Content, listed_until: Timestamp) -> wire::MailKept {
+    let (content, content_until_ms) = match content {
         Content::Kept { until } => ("kept", until.0),
         Content::Removed => ("removed", 0),
         Content::Evicted => ("gave_way", 0),
@@ -229,6 +207,6 @@ pub(crate) fn kept(mail: &Finished) -> wire::MailKept {
     wire::MailKept {
         content: content.into(),
         content_until_ms,
-        listed_until_ms: mail.listed_until.0,
+        listed_until_ms: listed_until.0,
     }
 }

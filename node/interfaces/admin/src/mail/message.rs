@@ -13,7 +13,7 @@ use holdfast_mail::{
 };
 use holdfast_message::{Header, Mailbox};
 use holdfast_operations::Error;
-use holdfast_operations::mail_search::{self, Listed};
+use holdfast_operations::mail_search::{MailRow, Search, State};
 use holdfast_operations::whereabouts::{self, Reader, Reason};
 use holdfast_reports::trace::message_id;
 use holdfast_reports::{hex, status};
@@ -33,20 +33,20 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
     let view = cluster.view();
     let finished = query::finished_message(&view, id)?;
     let unknown = || mail::unknown_message(id);
-    let mut whereabouts = whereabouts::of(&view, id, cluster.time())?.ok_or_else(unknown)?;
+    let mut whereabouts = whereabouts::locate(&view, id, cluster.time())?.ok_or_else(unknown)?;
     let Some(envelope) = query::envelope(&view, id)? else {
         let mut shown = only_fates(&finished).ok_or_else(unknown)?;
         add_sentences(&cluster, &mut shown.recipients, &whereabouts);
         return Ok(shown);
     };
-    let places = mail_search::places(&view, id)?;
+    let places = Search::open_for_operator().message_rows(&view, id)?;
     let ended = ended(&finished);
     let mut recipients = Vec::new();
     let reports = cluster.reports_on_body(id).await;
     for (index, recipient) in (0..).zip(&envelope.recipients) {
         let open_row = places
             .iter()
-            .find(|(_, mail)| mail.row.pending.contains(&index));
+            .find(|row| row.recipients.iter().any(|to| to.index == index));
         let mut shown = recipient_to_wire(&cluster, &reports, &envelope, recipient, open_row)?;
         if let Some(ended) = ended.get(&index) {
             shown.fate = ended.fate.clone();
@@ -136,7 +136,7 @@ fn ended(finished: &[(Domain, Finished)]) -> BTreeMap<u32, wire::MailRecipient> 
                 address: to.address.clone(),
                 state: "done".into(),
                 fate: Some(listing::fate(to)),
-                kept: Some(listing::kept(mail)),
+                kept: Some(listing::kept(mail.content, mail.listed_until)),
                 ..wire::MailRecipient::default()
             };
             all.insert(to.recipient, shown);
@@ -173,7 +173,7 @@ fn recipient_to_wire(
     reports: &[NodeReport],
     envelope: &Envelope,
     recipient: &Recipient,
-    open_row: Option<&(Domain, Listed)>,
+    open_row: Option<&MailRow>,
 ) -> Result<wire::MailRecipient, Error> {
     let view = cluster.view();
     let mut shown = wire::MailRecipient {
@@ -183,7 +183,7 @@ fn recipient_to_wire(
         state: "done".into(),
         ..wire::MailRecipient::default()
     };
-    let Some((domain, mail)) = open_row else {
+    let Some((mail, row)) = open_row.and_then(|row| Some((row, row.queue_entry()?))) else {
         if let Some(report) = notification(cluster, envelope.id)? {
             shown.state = "notification".into();
             shown.attempts = report.attempts;
@@ -193,17 +193,16 @@ fn recipient_to_wire(
         }
         return Ok(shown);
     };
-    let row = &mail.row;
+    let domain = &mail.domain;
     shown.state = mail.state.as_str().into();
     shown.attempts = row.attempts;
     shown.last_reply = row.last_reply.clone();
-    shown.damaged =
-        Some(mail.state == mail_search::State::OnHold && query::is_damaged(&view, envelope.id)?);
+    shown.damaged = Some(mail.state == State::OnHold && query::is_damaged(&view, envelope.id)?);
     shown.retry_at_ms = row.retry_at.map_or(0, |at| at.0);
     shown.discard_at_ms = row.discard_at.map_or(0, |at| at.0);
     let policy = query::policy(&view, domain)?;
     shown.expires_at_ms = mail.expires_at(&policy).map_or(0, |at| at.0);
-    let unnotified = mail.unnotified.iter().find(|(to, _)| *to == shown.address);
+    let unnotified = mail.unnotified().find(|(to, _)| *to == shown.address);
     shown.unnotified = unnotified.map(listing::unnotified);
     if let Some(lease) = query::lease(&view, domain)? {
         let holder = reports.iter().find(|report| report.member.id == lease.node);
@@ -211,7 +210,7 @@ fn recipient_to_wire(
             .map(|report| report.member.name.clone())
             .unwrap_or_default();
     }
-    if mail.state == mail_search::State::Queued {
+    if mail.state == State::Queued {
         let tried = status::Tried::of(reports, domain);
         shown.tries = tried.failed;
         shown.why = tried.why;

@@ -13,7 +13,7 @@ use holdfast_ledger::{Disposal, Refusal, query};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_operations::domains::names;
 use holdfast_operations::mail_action::{self, Action, Selection};
-use holdfast_operations::mail_search::{self, Found, State, Walk, Wanted};
+use holdfast_operations::mail_search::{MailFilter, Rights, Search, State, Walk, parse_state};
 use holdfast_operations::{Error, is_no_rehearsal};
 use holdfast_reports::trace::message_id;
 
@@ -37,7 +37,7 @@ pub(super) async fn dispose(
         ..wire::MailListRequest::default()
     });
     let states = match (request.held, how) {
-        (false, _) => wanted(&which)?.states,
+        (false, _) => filter(&which)?.states,
         (true, Disposal::Discard) => State::OPEN.to_vec(),
         // Deleted mail is mostly spam with forged senders.
         (true, Disposal::Bounce) => vec![State::Queued, State::Refused, State::OnHold],
@@ -89,7 +89,9 @@ fn known_ids(
     let view = cluster.view();
     let known = |text: &String| {
         let id = message_id(text)?;
-        let is_open = !mail_search::places(&view, id)?.is_empty();
+        let is_open = !Search::open_for_operator()
+            .message_rows(&view, id)?
+            .is_empty();
         let is_finished = !query::finished_message(&view, id)?.is_empty();
         if is_open || is_finished && may_be_finished {
             Ok(id)
@@ -114,37 +116,30 @@ pub(super) fn unknown_message(id: MessageId) -> Error {
 
 /// What a request selects without ids. An empty selection is an error, so that a forgotten option does not select all
 /// mail.
-fn required_filter(which: &wire::MailListRequest) -> Result<Wanted, Error> {
-    let filter = wire::MailListRequest {
+fn required_filter(which: &wire::MailListRequest) -> Result<MailFilter, Error> {
+    let conditions = wire::MailListRequest {
         received_before_ms: 0,
         limit: 0,
         with_progress: false,
         ..which.clone()
     };
-    if filter == wire::MailListRequest::default() {
+    if conditions == wire::MailListRequest::default() {
         return Err(Error::wrong(
             "name messages, or say which: by domain, state, sender, recipient, age, size or reply",
         ));
     }
-    wanted(which)
+    filter(which)
 }
 
-pub(super) fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Error> {
-    let state = |text: &String| {
-        State::named(text).ok_or_else(|| {
-            let all = State::OPEN.into_iter().chain(State::FINISHED);
-            let words = all.map(State::word).collect::<Vec<_>>().join(", ");
-            Error::wrong(format!("{text:?} is not one of {words}"))
-        })
-    };
+pub(super) fn filter(request: &wire::MailListRequest) -> Result<MailFilter, Error> {
+    let state = |word: &String| parse_state(word).map_err(Error::wrong);
     let ago = |ms: u64| (ms > 0).then(|| Timestamp(now().0.saturating_sub(ms)));
     let seen = (request.received_before_ms > 0).then_some(Timestamp(request.received_before_ms));
     let older = ago(request.older_than_ms);
-    Ok(Wanted {
+    Ok(MailFilter {
         states: request.states.iter().map(state).collect::<Result<_, _>>()?,
         from: request.from.clone(),
         to: request.to.clone(),
-        text: String::new(),
         received_before: [seen, older].into_iter().flatten().min(),
         received_after: ago(request.newer_than_ms),
         larger_than: request.larger_than,
@@ -178,7 +173,7 @@ pub(super) async fn domain_filter(
 }
 
 async fn has_notification(cluster: &Cluster, domain: &Domain) -> Result<bool, Error> {
-    let mut walk = Walk::new(Wanted::default(), Some(domain.clone()));
+    let mut walk = Walk::new(Search::open_for_operator(), Some(domain.clone()));
     while let Some(page) = walk.next_in(cluster, PAGE).await? {
         if !page.is_empty() {
             return Ok(true);
@@ -199,9 +194,9 @@ pub(super) async fn deliver(
         domains.insert(names::parse(&cluster, &request.domain)?);
     } else if !request.ids.is_empty() {
         for id in known_ids(&cluster, &request.ids, false)? {
-            let places = mail_search::places(&cluster.view(), id)?;
-            let queued = (places.into_iter()).filter(|(_, mail)| mail.state == State::Queued);
-            domains.extend(queued.map(|(domain, _)| domain));
+            let queued = Search::new(Rights::operator(), MailFilter::in_states([State::Queued]));
+            let rows = queued.message_rows(&cluster.view(), id)?;
+            domains.extend(rows.into_iter().map(|row| row.domain));
         }
         if domains.is_empty() {
             let why = "none of it waits for delivery";
@@ -211,15 +206,16 @@ pub(super) async fn deliver(
         }
     } else {
         let which = request.which.unwrap_or_default();
-        let filter = if request.all { wanted } else { required_filter };
-        let wanted = Wanted {
+        let read = if request.all { filter } else { required_filter };
+        let queued = MailFilter {
             states: vec![State::Queued],
-            ..filter(&which)?
+            ..read(&which)?
         };
-        let mut walk = Walk::new(wanted, domain_filter(&cluster, &which.domain).await?);
+        let search = Search::new(Rights::operator(), queued);
+        let mut walk = Walk::new(search, domain_filter(&cluster, &which.domain).await?);
         while let Some(page) = walk.next_in(&cluster, 1).await? {
-            if let Some(Found::Mail { domain, .. }) = page.into_iter().next() {
-                domains.insert(domain);
+            if let Some(row) = page.into_iter().next() {
+                domains.insert(row.domain);
                 walk.skip_domain();
             }
         }

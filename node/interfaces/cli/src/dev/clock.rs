@@ -39,19 +39,14 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 pub(crate) async fn run(clock: Clock, output: Output) -> Result<Exit, Failure> {
     let MoveClock::Advance { time_ms } = clock.verb;
     let dir = clock.dir.as_path();
-    let failed = |error: String| Failure::new("the clock was not moved", error);
     if Plan::load(dir)?.is_none() {
         return Err(failed(format!("{} has no sandbox", dir.display()))
             .exit(Exit::Refused)
             .fix("name the folder of a sandbox with --dir; other clocks cannot be moved"));
     }
-    let ahead = read_offset_ms(dir).map_err(failed)?.saturating_add(time_ms);
-    let file = clock_file(dir);
-    let new = file.with_extension("new");
-    fs::write(&new, ahead.to_string())
-        .and_then(|()| fs::rename(&new, &file))
-        .map_err(|error| failed(error.to_string()))?;
-    tokio::time::sleep(SETTLE_TIME).await;
+    let offset_ms = read_offset_ms(dir)?.saturating_add_unsigned(time_ms);
+    move_to(dir, offset_ms).await?;
+    let ahead = u64::try_from(offset_ms).unwrap_or(0);
     let text = format!(
         "The clock of all nodes is {} ahead.",
         output::span(Duration::from_millis(ahead))
@@ -60,14 +55,35 @@ pub(crate) async fn run(clock: Clock, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn read_offset_ms(dir: &Path) -> Result<u64, String> {
+fn failed(why: String) -> Failure {
+    Failure::new("the clock was not moved", why)
+}
+
+/// Returns when the nodes have the new time.
+pub(super) async fn move_to(dir: &Path, offset_ms: i64) -> Result<(), Failure> {
+    write_offset_ms(dir, offset_ms)?;
+    tokio::time::sleep(SETTLE_TIME).await;
+    Ok(())
+}
+
+/// With a negative offset, the nodes are in the past.
+pub(super) fn write_offset_ms(dir: &Path, offset_ms: i64) -> Result<(), Failure> {
+    let file = clock_file(dir);
+    let new = file.with_extension("new");
+    fs::create_dir_all(dir)
+        .and_then(|()| fs::write(&new, offset_ms.to_string()))
+        .and_then(|()| fs::rename(&new, &file))
+        .map_err(|error| failed(error.to_string()))
+}
+
+pub(super) fn read_offset_ms(dir: &Path) -> Result<i64, Failure> {
     let file = clock_file(dir);
     match fs::read_to_string(&file) {
         Ok(text) => text
             .trim()
             .parse()
-            .map_err(|error| format!("{}: {error}", file.display())),
+            .map_err(|error| failed(format!("{}: {error}", file.display()))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(0),
-        Err(error) => Err(format!("{}: {error}", file.display())),
+        Err(error) => Err(failed(format!("{}: {error}", file.display()))),
     }
 }

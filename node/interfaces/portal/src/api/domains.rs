@@ -10,6 +10,7 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::explain;
 use holdfast_operations::domains::state::Audience;
 use holdfast_operations::pickup::request::{NotStarted, Pending};
+use holdfast_operations::self_service::deliver_now;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -20,9 +21,8 @@ use super::{
     account, time,
 };
 use crate::Portal;
-use crate::customer::overview::headline::Summary;
-use crate::customer::settings::grace;
-use crate::customer::{deliver_now, overview};
+use crate::domain_status::headline::Summary;
+use crate::domain_status::{grace, lookup};
 use crate::page::Problem;
 
 #[derive(Serialize, JsonSchema)]
@@ -155,7 +155,7 @@ pub(super) async fn list(
 ) -> Result<Json<DomainList>, Failure> {
     let account = account(&portal, &bearer.token, READ)?;
     let page = &bearer.query;
-    let names = overview::names_after(&account.domains, page.after.as_deref(), page.limit());
+    let names = lookup::names_after(&account.domains, page.after.as_deref(), page.limit());
     let mut list = Vec::new();
     for name in names {
         if let Some(record) = query::domain(&portal.cluster.view(), name)? {
@@ -199,7 +199,7 @@ fn status_of(portal: &Portal, record: &DomainRecord) -> Result<DomainStatus, Fai
     let problems = status.state.problems.iter().map(|problem| DomainProblem {
         kind: problem.kind.word().to_owned(),
         since: time(problem.since),
-        what: problem.kind.what(status.now),
+        what: problem.kind.what(status.now).to_string(),
         fix: problem.kind.fix(&record.name, Audience::Customer),
     });
     Ok(DomainStatus {
@@ -251,15 +251,18 @@ pub(super) async fn deliver(
     _: NoBody,
 ) -> Result<Json<Delivery>, Failure> {
     let (person, domain) = bearer.actor(&portal, DELIVER, &name)?;
-    let (pending, outcome) =
-        match deliver_now::start(&portal, &person, bearer.client.0, &domain).await {
-            Ok(started) => started,
-            Err(why @ NotStarted::TooOften) => {
-                return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, why.to_string()));
-            }
-            Err(why @ NotStarted::Paused) => return Err(Problem::Wrong(why.to_string()).into()),
-            Err(why) => return Err(Problem::Unable(why.to_string()).into()),
-        };
+    let client = bearer.client.0;
+    let started =
+        deliver_now::start(&portal.cluster, &portal.release, &person, client, &domain).await;
+    portal.tallies.forget(&domain);
+    let (pending, outcome) = match started {
+        Ok(started) => started,
+        Err(why @ NotStarted::TooOften) => {
+            return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, why.to_string()));
+        }
+        Err(why @ NotStarted::Paused) => return Err(Problem::Wrong(why.to_string()).into()),
+        Err(why) => return Err(Problem::unavailable(why).into()),
+    };
     let queued = query::pending(&portal.cluster.view(), &domain)?;
     let (messages, started) = match pending {
         Pending::Known(messages) => (Some(messages), None),

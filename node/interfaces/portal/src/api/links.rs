@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Domain;
-use holdfast_operations::inbox_links::LinkLifetime;
+use holdfast_operations::inbox_links::{LinkLifetime, handout};
 use holdfast_operations::{Person, people};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -16,7 +16,6 @@ use serde::Serialize;
 use super::failure::Failure;
 use super::{Bearer, JsonBody, LINKS, NoBody, Time};
 use crate::Portal;
-use crate::customer::inbox_admin::{links, mailboxes};
 use crate::page::Problem;
 
 const MAILBOXES_MAX: usize = 1_000;
@@ -66,10 +65,19 @@ pub(super) async fn make(
     if new.hours.is_some_and(|it| !(1..=HOURS_MAX).contains(&it)) {
         return Err(Problem::Wrong(format!("`hours` must be between 1 and {HOURS_MAX}")).into());
     }
-    let names = mailboxes::typed(&domain, &new.mailboxes.join("\n"), MAILBOXES_MAX)?;
+    let names = people::typed_mailboxes(&domain, &new.mailboxes.join("\n"), MAILBOXES_MAX);
+    let names = names.map_err(Problem::from)?;
     let lifetime = LinkLifetime::of(&portal.cluster, new.hours.unwrap_or(0)).await;
     let lifetime = lifetime.map_err(Problem::from)?;
-    let made = links::make(&portal, &person, &domain, &names, lifetime).await?;
+    let made = handout::make(
+        &portal.cluster,
+        &portal.url,
+        &person,
+        &domain,
+        &names,
+        lifetime,
+    );
+    let made = made.await.map_err(Problem::from)?;
     Ok(Json(Links {
         links: made
             .into_iter()
@@ -97,7 +105,8 @@ pub(super) async fn revoke(
         name: mailbox.clone(),
         hashes: Vec::new(),
     };
-    links::change(&portal, &person, &domain, revoke).await?;
+    let revoked = handout::change(&portal.cluster, &person, &domain, revoke);
+    revoked.await.map_err(Problem::from)?;
     Ok(Json(Revoked { mailbox }))
 }
 

@@ -5,20 +5,21 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_cluster::now;
-use holdfast_ledger::{Content, Disposal, Ended, Fate, Finished, Policy, Seq, query};
-use holdfast_mail::{Summary, Timestamp};
-use holdfast_operations::mail_action::{Action, Selection};
-use holdfast_operations::mail_search::{Listed, State as MailState, Wanted};
+use holdfast_ledger::query::QueueEntry;
+use holdfast_ledger::{Cause, Content, Disposal, Ended, Fate, Policy, Seq, query};
+use holdfast_mail::Timestamp;
+use holdfast_message::shown;
+use holdfast_operations::mail_action::{Action, Selection, by_customer};
+use holdfast_operations::mail_search::{
+    MailFilter, MailRow, Order, Rights, Search, State as MailState, parse_state,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::failure::Failure;
 use super::{Bearer, JsonBody, MAIL, READ, Time, time};
 use crate::Portal;
-use crate::customer::mail::{actions, fate_text, named};
 use crate::page::{Problem, moment};
-use crate::search::blind_copies::BlindCopies;
-use crate::search::rows::{Row, Search, find};
 
 /// The largest `limit` of a list, and its default.
 const PAGE_MAX: usize = 500;
@@ -40,9 +41,12 @@ pub(super) struct Filters {
 }
 
 impl Filters {
-    fn wanted(&self) -> Result<Wanted, Problem> {
+    fn filter(&self) -> Result<MailFilter, Problem> {
         let state = Some(self.state.as_str()).filter(|word| !word.is_empty());
-        let state = state.map(named).transpose()?;
+        let state = state
+            .map(parse_state)
+            .transpose()
+            .map_err(Problem::BadQuery)?;
         let wrong = |why: &str| Err(Problem::BadQuery(why.to_owned()));
         if self.since.is_some() && !state.is_some_and(MailState::is_finished) {
             return wrong("`since` needs a `state` of finished mail");
@@ -51,11 +55,11 @@ impl Filters {
             return wrong("`missed` needs `state=dropped`");
         }
         let since = self.since.as_deref().map(moment).transpose();
-        Ok(Wanted {
+        Ok(MailFilter {
             states: state.into_iter().collect(),
             ended_after: since.map_err(|why| Problem::BadQuery(format!("`since`: {why}")))?,
             only_missed: self.missed,
-            ..Wanted::default()
+            ..MailFilter::default()
         })
     }
 }
@@ -150,73 +154,65 @@ pub(super) async fn list(
 ) -> Result<Json<MailList>, Failure> {
     let (account, record) = bearer.domain(&portal, READ, &name)?;
     let filters = bearer.query;
-    let search = Search {
-        wanted: filters.wanted()?,
-        words: crate::search::words::Words::of(&filters.q),
-        after: filters.after.map(Seq),
-        limit: filters.limit.unwrap_or(PAGE_MAX).clamp(1, PAGE_MAX),
-        blind_copies: BlindCopies::of(&portal.cluster.view(), &record.name, &account)?,
-    };
-    let found = find(&portal, &record.name, &search).await?;
-    let policy = query::policy(&portal.cluster.view(), &record.name)?;
-    let next_try = portal.copies.next_try(&record.name, now());
-    let message = |(row, summary): &(Row, Summary)| {
-        let (open, finished) = match row {
-            Row::Open(mail) => (Some(open(mail, &policy, next_try)), None),
-            Row::Finished(it) => (None, Some(kept(&it.mail))),
-        };
-        Message {
-            id: row.id().to_string(),
-            status: row.state().word(),
-            state: row.state().as_str(),
-            from: row.sender().to_string(),
-            to: row.recipients().iter().map(ToString::to_string).collect(),
-            author_name: summary.from_name.clone(),
-            author_address: summary.from_address.clone(),
-            subject: summary.subject.clone(),
-            has_attachments: summary.has_attachments,
-            bytes: row.bytes(),
-            received_at: row.received_at().into(),
-            open,
-            finished,
-        }
+    let domain = &record.name;
+    let rights = Rights::account(&portal.cluster.view(), domain, &account)?;
+    let search = Search::new(rights, filters.filter()?).with_words(&filters.q);
+    let limit = filters.limit.unwrap_or(PAGE_MAX).clamp(1, PAGE_MAX);
+    let after = filters.after.map(Seq);
+    let page = search
+        .page(&portal.cluster, domain, Order::OldestFirst, after, limit)
+        .await?;
+    let policy = query::policy(&portal.cluster.view(), domain)?;
+    let next_try = portal.copies.next_try(domain, now());
+    let message = |row: &MailRow| Message {
+        id: row.id.to_string(),
+        status: row.state.word(),
+        state: row.state.as_str(),
+        from: row.sender.clone(),
+        to: row.addresses().map(str::to_owned).collect(),
+        author_name: row.summary().from_name.clone(),
+        author_address: row.summary().from_address.clone(),
+        subject: row.summary().subject.clone(),
+        has_attachments: row.summary().has_attachments,
+        bytes: row.bytes,
+        received_at: row.received_at.into(),
+        open: row.queue_entry().map(|it| open(row, it, &policy, next_try)),
+        finished: row.content().map(|content| kept(row, content)),
     };
     Ok(Json(MailList {
-        mail: found.mail.iter().map(message).collect(),
-        after: found.next.map(|seq| seq.0),
+        mail: page.rows.iter().map(message).collect(),
+        after: page.next.map(|seq| seq.0),
     }))
 }
 
-fn open(mail: &Listed, policy: &Policy, next_try: Option<Timestamp>) -> Open {
-    let row = &mail.row;
-    let unnotified = mail.unnotified.iter().map(|(to, why)| NotNotified {
-        to: to.to_string(),
+fn open(row: &MailRow, entry: &QueueEntry, policy: &Policy, next_try: Option<Timestamp>) -> Open {
+    let unnotified = row.unnotified().map(|(to, why)| NotNotified {
+        to: to.to_owned(),
         why: why.word(),
     });
     Open {
-        attempts: row.attempts,
-        last_reply: row.last_reply.clone(),
-        next_try_at: time(if mail.state == MailState::Queued {
-            next_try
-        } else {
-            row.retry_at
+        attempts: entry.attempts,
+        last_reply: entry.last_reply.clone(),
+        next_try_at: time(match row.state {
+            MailState::Queued => next_try,
+            _ => entry.retry_at,
         }),
-        retry_at: time(row.retry_at),
-        discard_at: time(row.discard_at),
-        expires_at: time(mail.expires_at(policy)),
+        retry_at: time(entry.retry_at),
+        discard_at: time(entry.discard_at),
+        expires_at: time(row.expires_at(policy)),
         not_notified: unnotified.collect(),
     }
 }
 
-fn kept(mail: &Finished) -> Kept {
-    let (content, kept_until) = match mail.content {
+fn kept(row: &MailRow, content: Content) -> Kept {
+    let (content, kept_until) = match content {
         Content::Kept { until } => ("kept", Some(until)),
         Content::Removed => ("removed", None),
         Content::Evicted => ("gave_way", None),
     };
     Kept {
-        recipients: mail.recipients.iter().map(fate).collect(),
-        can_redeliver: mail.has_content(),
+        recipients: row.fates().map(fate).collect(),
+        can_redeliver: row.has_content(),
         content,
         kept_until: time(kept_until),
     }
@@ -249,6 +245,28 @@ fn fate(to: &Ended) -> RecipientFate {
     }
 }
 
+/// What became of a recipient's mail, and when, in the released words.
+fn fate_text(to: &Ended) -> String {
+    let at = to.at.minute();
+    let failed = |cause: &Cause| match cause {
+        Cause::Refused => format!("Refused by your server, for good on {at}."),
+        Cause::Expired => format!("Expired on {at}."),
+        Cause::ByHand => format!("Bounced by hand on {at}."),
+    };
+    match &to.fate {
+        Fate::Delivered => format!("Delivered on {at}."),
+        Fate::Bounced { cause, is_notified } => {
+            let is = if *is_notified { "was" } else { "is being" };
+            format!("{} The sender {is} told.", failed(cause))
+        }
+        Fate::Dropped { cause, why } => {
+            format!("{} The sender was not told: {why}.", failed(cause))
+        }
+        Fate::Discarded { by } if by.is_empty() => format!("Deleted, for good on {at}."),
+        Fate::Discarded { by } => format!("Deleted by {}, for good on {at}.", shown(by)),
+    }
+}
+
 /// What to do with which mail.
 #[derive(serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -266,24 +284,29 @@ pub(super) struct MailAction {
 
 impl MailAction {
     fn read(&self) -> Result<(Disposal, Option<MailState>, Selection), Problem> {
-        let how = actions::disposal(&self.how).ok_or_else(|| {
+        let how = by_customer::disposal(&self.how).ok_or_else(|| {
             Problem::Wrong(format!(
                 "`how` must be one of {}",
-                actions::VERBS.join(", ")
+                by_customer::VERBS.join(", ")
             ))
         })?;
-        let state = self.state.as_deref().map(named).transpose()?;
+        let state = self
+            .state
+            .as_deref()
+            .map(parse_state)
+            .transpose()
+            .map_err(Problem::BadQuery)?;
         let selection = match (&self.ids, &self.since) {
             (ids, None) => {
                 let ids = ids.as_deref().unwrap_or_default();
-                Selection::Ids(actions::message_ids(ids.iter().map(String::as_str))?)
+                Selection::Ids(by_customer::message_ids(ids)?)
             }
             (None, Some(since)) if how.is_for_finished_mail() && state.is_some() => {
                 let since =
                     moment(since).map_err(|why| Problem::Wrong(format!("`since`: {why}")))?;
-                Selection::Search(Wanted {
+                Selection::Search(MailFilter {
                     ended_after: Some(since),
-                    ..Wanted::default()
+                    ..MailFilter::default()
                 })
             }
             (_, Some(_)) => {
@@ -305,13 +328,10 @@ pub(super) async fn change(
     let (account, record) = bearer.domain(&portal, MAIL, &name)?;
     let (how, state, selection) = asked.read()?;
     let person = bearer.person(account);
-    let action = Action {
-        how,
-        states: state.into_iter().collect(),
-        by: person.who.clone(),
-        dry_run: false,
-    };
-    let done = actions::run(&portal, &person, &record.name, action, selection).await?;
+    let action = Action::by_customer(&person, how, state.as_slice());
+    let done = by_customer::run(&portal.cluster, &person, &action, &record.name, selection).await;
+    portal.tallies.forget(&record.name);
+    let done = done.map_err(Problem::from)?;
     Ok(Json(MailChanged {
         messages: done.messages,
         without_content: done.without_content,

@@ -20,7 +20,7 @@ use super::failure::Failure;
 use super::{Bearer, FETCH, Time, time};
 use crate::Portal;
 use crate::page::Problem;
-use crate::reading::{Opened, Reader};
+use crate::reading::{ReadableMessage, Reader};
 use crate::web::Reservation;
 
 /// A stranger wrote all of this, apart from the verdict.
@@ -145,7 +145,7 @@ fn open(
     name: &str,
     id: &str,
     what: &str,
-) -> Result<Opened, Failure> {
+) -> Result<ReadableMessage, Failure> {
     let (account, record) = bearer.domain(portal, FETCH, name)?;
     let person = bearer.person(account.clone());
     let reader = Reader::of_account(&portal.cluster.view(), record.name, &account, person)?;

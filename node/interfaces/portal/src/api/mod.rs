@@ -38,7 +38,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::{Client, Portal};
-use crate::customer::session::domain_of;
+use crate::domain_status::lookup::domain_of;
 use crate::page::Problem;
 use crate::web::{ApiRoutes, Routes};
 use description::{CUSTOMER, api_routes};

@@ -9,7 +9,7 @@ use axum::extract::{Path, State};
 use holdfast_ledger::{Command, RECIPIENTS_MAX, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::Person;
-use holdfast_operations::domains::recipients::{self, Change, Mode};
+use holdfast_operations::domains::recipients::{self, Change, ENTRIES_MAX, Mode};
 use schemars::JsonSchema;
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
@@ -17,7 +17,6 @@ use serde::{Deserializer, Serialize};
 use super::failure::Failure;
 use super::{Bearer, Confirmation, JsonBody, Page, READ, SETTINGS, Time};
 use crate::Portal;
-use crate::customer::settings::recipients::{ENTRIES_MAX, confirm_loss};
 use crate::page::Problem;
 
 #[derive(Serialize, JsonSchema)]
@@ -114,7 +113,8 @@ pub(super) async fn confirm(
     JsonBody(seen): JsonBody<Confirmation>,
 ) -> Result<Json<Confirmed>, Failure> {
     let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
-    let confirmed = confirm_loss(&portal, &person, &domain, Timestamp(seen.id)).await?;
+    let confirmed = recipients::confirm_loss(&portal.cluster, &person, &domain, Timestamp(seen.id));
+    let confirmed = confirmed.await.map_err(Problem::from)?;
     Ok(Json(Confirmed { confirmed }))
 }
 

@@ -12,6 +12,7 @@ use super::Console;
 use super::actions::{Action, Button};
 use super::page::{Answer, Frame, render};
 use super::session::SignedIn;
+use crate::web::filters;
 
 const ROWS_MAX: usize = 50;
 const READ_AT_ONCE: usize = 256;
@@ -21,7 +22,7 @@ const DOMAINS_MAX: usize = 3;
 
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
-pub(super) struct Asked {
+pub(super) struct AccountSearch {
     /// A part of an account's name, or one of its domains. Empty: the locked accounts.
     q: String,
 }
@@ -36,30 +37,32 @@ struct Page {
 }
 
 struct Row {
-    name: String,
-    domains: String,
-    is_operator: bool,
-    signed_in: String,
+    account: Account,
     /// For which networks the account is locked, and until when.
-    locks: Vec<String>,
+    locks: Vec<(String, Timestamp)>,
     unlock: Button,
 }
 
 pub(super) async fn list(
     State(console): State<Arc<Console>>,
     who: SignedIn,
-    Query(asked): Query<Asked>,
+    Query(asked): Query<AccountSearch>,
 ) -> Answer {
     let now = console.cluster.time();
     let q = asked.q.trim().to_lowercase();
     let page = console.cluster.read_long(move |view| {
         let found = search(view, &q, now)?;
-        let rows = found.iter().take(ROWS_MAX).map(|it| row(&who, it, now));
+        let has_more = found.len() > ROWS_MAX;
+        let rows = found.into_iter().take(ROWS_MAX).map(|account| Row {
+            locks: locks(&account, now),
+            unlock: Button::new(&who, Action::Unlock(account.name.clone())),
+            account,
+        });
         Ok(Page {
             frame: Frame::of(&who, "/accounts"),
             q,
             rows: rows.collect(),
-            has_more: found.len() > ROWS_MAX,
+            has_more,
         })
     });
     render(&page.await?)
@@ -87,7 +90,7 @@ fn search(view: &dyn KvRead, text: &str, now: Timestamp) -> Result<Vec<Account>,
     }
 }
 
-fn locks(account: &Account, now: Timestamp) -> Vec<String> {
+fn locks(account: &Account, now: Timestamp) -> Vec<(String, Timestamp)> {
     let networks = account
         .places
         .iter()
@@ -97,27 +100,9 @@ fn locks(account: &Account, now: Timestamp) -> Vec<String> {
         .chain(networks);
     all.filter_map(|(network, until)| {
         let until = until.filter(|until| now < *until)?;
-        Some(format!("For {network}, until {}", until.minute()))
+        Some((network.to_owned(), until))
     })
     .collect()
-}
-
-fn row(who: &SignedIn, account: &Account, now: Timestamp) -> Row {
-    let named = account.domains.iter().take(DOMAINS_MAX);
-    let mut domains = Vec::from_iter(named.map(|it| it.to_unicode())).join(", ");
-    if account.domains.len() > DOMAINS_MAX {
-        domains += &format!(" and {} more", account.domains.len() - DOMAINS_MAX);
-    }
-    Row {
-        name: account.name.clone(),
-        domains,
-        is_operator: account.role.is_some(),
-        signed_in: account
-            .signed_in_at
-            .map_or_else(|| "Never".to_owned(), |at| at.minute()),
-        locks: locks(account, now),
-        unlock: Button::new(who, Action::Unlock(account.name.clone())),
-    }
 }
 
 #[cfg(test)]

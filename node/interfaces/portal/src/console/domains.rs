@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Query, State};
+use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{count, grouped};
 use holdfast_operations::domains::state::{Colour, Kind, PROTECTED};
@@ -14,7 +15,7 @@ use holdfast_operations::watch::{StateFilter, Surveyed};
 use super::page::{Answer, Frame, encoded, label, render};
 use super::session::SignedIn;
 use super::{Console, domain_page};
-use crate::web::{Problem, time};
+use crate::web::{Problem, filters};
 
 const ROWS_PER_PAGE: usize = 50;
 
@@ -23,7 +24,7 @@ const NO_PLAN: &str = "(none)";
 
 #[derive(Clone, Default, serde::Deserialize)]
 #[serde(default)]
-pub(super) struct Asked {
+pub(super) struct DomainFilter {
     /// A part of the name.
     q: String,
     state: String,
@@ -35,25 +36,25 @@ pub(super) struct Asked {
 #[template(path = "console/domains.html")]
 struct Page {
     frame: Frame,
-    asked: Asked,
+    asked: DomainFilter,
     colours: Vec<Facet>,
     /// The value and the label of each option of the filter by state.
     states: Vec<(&'static str, String)>,
     plans: Vec<String>,
-    found: Found,
-    surveyed_at: time::Time,
+    found: Listing,
+    surveyed_at: Timestamp,
 }
 
 /// How many domains have a colour.
 pub(super) struct Facet {
     pub(super) colour: &'static str,
     pub(super) name: &'static str,
-    pub(super) number: String,
+    pub(super) number: u64,
     pub(super) link: String,
     is_chosen: bool,
 }
 
-struct Found {
+struct Listing {
     /// For example `1 to 50 of 120 domains`.
     says: String,
     rows: Vec<Row>,
@@ -66,14 +67,14 @@ struct Row {
     name: String,
     /// The colour and the name of each problem.
     states: Vec<(&'static str, String)>,
-    plan: String,
-    queued: String,
+    plan: Option<Arc<str>>,
+    queued: u64,
 }
 
 pub(super) async fn list(
     State(console): State<Arc<Console>>,
     who: SignedIn,
-    Query(asked): Query<Asked>,
+    Query(asked): Query<DomainFilter>,
 ) -> Answer {
     let survey = console
         .surveys
@@ -105,14 +106,14 @@ pub(super) async fn list(
             .collect(),
         plans: plans.into_iter().map(str::to_owned).collect(),
         found: asked.page_of(&matching),
-        surveyed_at: time::clock(survey.at),
+        surveyed_at: survey.at,
         asked,
     })
 }
 
 /// How many of all domains have each colour.
 pub(super) fn colours(all: &[Surveyed]) -> Vec<Facet> {
-    Asked::default().facets(&Vec::from_iter(all))
+    DomainFilter::default().facets(&Vec::from_iter(all))
 }
 
 fn colour_name(colour: Colour) -> &'static str {
@@ -124,7 +125,7 @@ fn colour_name(colour: Colour) -> &'static str {
     }
 }
 
-impl Asked {
+impl DomainFilter {
     fn by_name_and_plan<'a>(&self, all: &'a [Surveyed]) -> Vec<&'a Surveyed> {
         // People paste addresses, and names from a zone.
         let part = self.q.rsplit('@').next().unwrap_or_default();
@@ -146,7 +147,7 @@ impl Asked {
             Facet {
                 colour: colour.word(),
                 name: colour_name(colour),
-                number: grouped(number as u64),
+                number: number as u64,
                 link: self.link(if is_chosen { "" } else { colour.word() }, 1),
                 is_chosen,
             }
@@ -154,7 +155,7 @@ impl Asked {
         Colour::ALL.into_iter().rev().map(facet).collect()
     }
 
-    fn page_of(&self, matching: &[&Surveyed]) -> Found {
+    fn page_of(&self, matching: &[&Surveyed]) -> Listing {
         let pages = matching.len().div_ceil(ROWS_PER_PAGE).max(1);
         let page = self.page.parse::<usize>().unwrap_or(1).clamp(1, pages);
         let before = (page - 1) * ROWS_PER_PAGE;
@@ -162,7 +163,7 @@ impl Asked {
         let rows: Vec<Row> = rows.map(|domain| Row::of(domain)).collect();
         let all = count(matching.len() as u64, "domain");
         let [first, last] = [before + 1, before + rows.len()].map(|row| grouped(row as u64));
-        Found {
+        Listing {
             says: if pages > 1 {
                 format!("{first} to {last} of {all}")
             } else {
@@ -191,8 +192,8 @@ impl Row {
             link: domain_page::link(domain.name.as_str()),
             name: to_unicode(domain.name.as_str()).into_owned(),
             states: states.into_iter().map(named).collect(),
-            plan: domain.plan.as_deref().unwrap_or("–").to_owned(),
-            queued: grouped(domain.queued),
+            plan: domain.plan.clone(),
+            queued: domain.queued,
         }
     }
 }
@@ -223,10 +224,10 @@ mod tests {
             ("example", "basic", 1),
             ("org", NO_PLAN, 0),
         ] {
-            let asked = Asked {
+            let asked = DomainFilter {
                 q: q.to_owned(),
                 plan: plan.to_owned(),
-                ..Asked::default()
+                ..DomainFilter::default()
             };
             assert_eq!(asked.by_name_and_plan(&all).len(), found, "{}", asked.q);
         }
@@ -243,10 +244,10 @@ mod tests {
             ),
             ("99", "101 to 120 of 120 domains", None),
         ] {
-            let asked = Asked {
+            let asked = DomainFilter {
                 q: "d".to_owned(),
                 page: page.to_owned(),
-                ..Asked::default()
+                ..DomainFilter::default()
             };
             let found = asked.page_of(&asked.by_name_and_plan(&all));
             assert_eq!((found.says.as_str(), found.next.as_deref()), (says, next));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, Query, State};
@@ -15,13 +16,13 @@ use holdfast_operations::drill::control;
 use holdfast_operations::drill::plan::{DrillRequest, cuts_off, takes_node};
 use holdfast_proto::ledger::DrillReport;
 use holdfast_reports::drill::{self, RATE, figures, plan, seconds, state_word};
-use holdfast_reports::{Drill, DrillSchedule, plain};
+use holdfast_reports::{Drill, DrillSchedule};
 
 use super::Console;
-use super::page::{Answer, Frame, Refusal, capital, label, lasting, render};
+use super::page::{Answer, Frame, Refusal, capital, label, lasting, plain_words, render};
 use super::session::{Posted, SignedIn};
-use crate::web::Problem;
 use crate::web::chart::{Chart, Flow};
+use crate::web::{Problem, filters};
 
 /// Pairs of bars in the chart of a report, at most.
 const BARS_MAX: usize = 80;
@@ -29,7 +30,7 @@ const BARS_MAX: usize = 80;
 /// The fields of the form that plans a drill.
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
-pub(super) struct Asked {
+pub(super) struct DrillForm {
     kind: String,
     /// `node:NAME` or `region:NAME`. Empty: the cluster chooses.
     target: String,
@@ -52,20 +53,20 @@ struct List {
 struct Summary {
     id: String,
     title: String,
-    began: String,
+    began: Timestamp,
     colour: &'static str,
     result: String,
     /// The longest time in which the cluster accepted no test message.
-    gap: String,
-    lost: String,
+    gap: Option<String>,
+    lost: Option<u64>,
     is_running: bool,
 }
 
 struct Schedule {
     name: String,
     kind: String,
-    every: String,
-    next: String,
+    every: Duration,
+    next: Timestamp,
     not_run: String,
 }
 
@@ -73,7 +74,7 @@ struct Schedule {
 #[template(path = "console/drill_question.html")]
 struct Question {
     frame: Frame,
-    asked: Asked,
+    asked: DrillForm,
     title: String,
     plan: String,
     /// The node that serves this page is cut off in the drill.
@@ -122,7 +123,7 @@ pub(super) async fn report(
         drill: summary(&drill),
         plan: plan(&drill, &lasting(drill.duration_ms)),
         why: report
-            .map(|it| capital(&plain(&it.why)))
+            .map(|it| capital(&plain_words(&it.why)))
             .unwrap_or_default(),
         figures: figures
             .map(|(name, value)| (capital(name), value))
@@ -131,7 +132,7 @@ pub(super) async fn report(
         events: drill
             .events
             .iter()
-            .map(|it| (seconds(it.at_ms), plain(&it.what)))
+            .map(|it| (seconds(it.at_ms), plain_words(&it.what)))
             .collect(),
     })
 }
@@ -141,7 +142,7 @@ pub(super) async fn report(
 pub(super) async fn ask(
     State(console): State<Arc<Console>>,
     who: SignedIn,
-    Query(mut asked): Query<Asked>,
+    Query(mut asked): Query<DrillForm>,
 ) -> Answer {
     let planned = prepare(&console, &who, &asked).await?;
     let drill = drill::planned(&console.cluster, &planned);
@@ -161,7 +162,7 @@ pub(super) async fn ask(
 
 pub(super) async fn start(State(console): State<Arc<Console>>, posted: Posted) -> Answer {
     let field = |name| posted.fields.get(name).to_owned();
-    let asked = Asked {
+    let asked = DrillForm {
         kind: field("kind"),
         target: field("target"),
         duration: field("duration"),
@@ -178,7 +179,11 @@ pub(super) async fn stop(State(console): State<Arc<Console>>, posted: Posted) ->
     Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
 }
 
-async fn prepare(console: &Console, who: &SignedIn, asked: &Asked) -> Result<DrillPlan, Refusal> {
+async fn prepare(
+    console: &Console,
+    who: &SignedIn,
+    asked: &DrillForm,
+) -> Result<DrillPlan, Refusal> {
     who.may_operate()?;
     let wrong =
         |why: notation::NoSpan| Problem::Wrong(why.or("the duration is not a time such as 5m"));
@@ -204,11 +209,10 @@ fn title(drill: &Drill) -> String {
 
 fn summary(drill: &Drill) -> Summary {
     let report = drill.report.as_ref();
-    let unknown = || "–".to_owned();
     Summary {
         id: drill.id.clone(),
         title: title(drill),
-        began: Timestamp(drill.began_at_ms).minute(),
+        began: Timestamp(drill.began_at_ms),
         colour: match report.map(DrillReport::verdict) {
             Some(DrillVerdict::Passed) => "green",
             Some(DrillVerdict::Failed) => "red",
@@ -216,10 +220,8 @@ fn summary(drill: &Drill) -> Summary {
             _ => "grey",
         },
         result: capital(state_word(drill)),
-        gap: report
-            .and_then(|it| it.accept_gap_ms)
-            .map_or_else(unknown, seconds),
-        lost: report.map_or_else(unknown, |it| it.lost.to_string()),
+        gap: report.and_then(|it| it.accept_gap_ms).map(seconds),
+        lost: report.map(|it| it.lost),
         is_running: drill.under_way,
     }
 }
@@ -227,9 +229,9 @@ fn summary(drill: &Drill) -> Summary {
 fn schedule(schedule: DrillSchedule) -> Schedule {
     Schedule {
         kind: label(&schedule.kind),
-        every: lasting(schedule.every_ms),
-        next: Timestamp(schedule.next_at_ms).minute(),
-        not_run: plain(&schedule.not_run),
+        every: Duration::from_millis(schedule.every_ms),
+        next: Timestamp(schedule.next_at_ms),
+        not_run: plain_words(&schedule.not_run),
         name: schedule.name,
     }
 }

@@ -9,9 +9,7 @@ use askama::Template;
 use axum::extract::State;
 use holdfast_cluster::now;
 use holdfast_ledger::{KvError, KvRead, query};
-use holdfast_mail::readable::grouped;
-use holdfast_mail::released::without_error_numbers;
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_operations::Error;
 use holdfast_operations::whereabouts::why_down;
 use holdfast_reports::Event;
@@ -20,10 +18,10 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::markdown::Prose;
-use super::page::{Answer, Frame, label, render, sentence};
+use super::page::{Answer, Frame, label, plain_words, render, sentence};
 use super::session::SignedIn;
 use super::{Console, domain_page, nodes, runbooks};
-use crate::web::time::{self, Time};
+use crate::web::filters;
 
 /// A result of less than this age is reused without a new search.
 const FRESH: Duration = Duration::from_secs(2);
@@ -42,20 +40,24 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 /// Findings of one kind that are listed.
 const LISTED_MAX: usize = 10;
 
-/// These kinds of events come first, because they explain most others.
-const CAUSES: [&str; 6] = [
+/// The kinds of events that are red: a node or a domain takes no mail, or mail is in danger. A cause comes before its
+/// consequences.
+const CRITICAL: [&str; 19] = [
     "quorum_lost",
     "stalled",
-    "drill_begun",
     "node_diverged",
     "self_test_failed",
     "node_unreachable",
-];
-
-/// Among the events of domains, these come first: mail is not accepted, or is about to be lost.
-const SEVERE: [&str; 6] = [
+    "link_broken",
+    "disk_full",
+    "node_cut_off",
+    "node_closed",
+    "message_unreadable",
+    "message_damaged",
     "unprotected",
     "large_user_stopped",
+    "quota_full",
+    "quota_tiny",
     "recipients_unknown",
     "mail_expires",
     "primary_demands",
@@ -93,7 +95,7 @@ pub(super) struct Finder {
 }
 
 pub(super) struct Findings {
-    /// Problems of the cluster come before those of domains.
+    /// The gravest first.
     pub(super) groups: Vec<Group>,
     /// Why the search failed. Empty: the groups are complete.
     pub(super) error: String,
@@ -109,7 +111,7 @@ pub(super) struct Group {
     /// The name of the alert and of its runbook. Empty: there is none.
     pub(super) alert: String,
     pub(super) is_of_domains: bool,
-    count: u64,
+    pub(super) count: u64,
     pub(super) listed: Vec<Finding>,
 }
 
@@ -174,32 +176,35 @@ async fn find(console: &Console) -> Result<Vec<Group>, Error> {
         add(&mut groups, event?);
     }
     reword(&console.cluster.view(), &mut groups)?;
-    groups.sort_by_key(|group| {
-        let is_cause = CAUSES.contains(&group.kind.as_str());
-        (
-            !is_cause,
-            group.is_of_domains,
-            !SEVERE.contains(&group.kind.as_str()),
-            group.alert.is_empty(),
-        )
-    });
+    groups.sort_by_key(Group::rank);
     Ok(groups)
 }
 
-/// Replaces the lines that quote a connection's error, or repeat their title. The domain's page has the error.
+/// Replaces the lines that quote a connection's error, name a time in UTC, or repeat their title. The domain's page
+/// has the details.
 fn reword(view: &dyn KvRead, groups: &mut [Group]) -> Result<(), KvError> {
     for group in groups {
         for finding in &mut group.listed {
             let name = &finding.domain;
-            let text = match (group.kind.as_str(), Domain::from_stored(name)) {
+            let text: Option<Sentence> = match (group.kind.as_str(), Domain::from_stored(name)) {
                 ("primary_down", Ok(domain)) => query::reach(view, &domain)?
                     .filter(|reach| reach.down.is_some())
-                    .map(|reach| format!("The server of {name} {}.", why_down(reach.how))),
-                ("no_tolerance", _) => Some("If one more node fails, mail may stop.".to_owned()),
+                    .map(|reach| format!("The server of {name} {}.", why_down(reach.how)).into()),
+                ("delivery_paused", Ok(domain)) => {
+                    query::policy(view, &domain)?.pause().map(|pause| {
+                        Sentence::from(format!("Mail for {name} stays here until "))
+                            + pause.until
+                            + "."
+                    })
+                }
+                ("server_change", _) => {
+                    Some(format!("The customer has asked for another server for {name}.").into())
+                }
+                ("no_tolerance", _) => Some("If one more node fails, mail may stop.".into()),
                 _ => None,
             };
             if let Some(text) = text {
-                finding.text = Prose::with_commands(&text);
+                finding.text = Prose::with_commands(text);
             }
         }
     }
@@ -236,7 +241,7 @@ fn add(groups: &mut Vec<Group>, event: Event) {
 
 /// A line of `holdfast events` as a sentence.
 pub(super) fn in_words(line: &str) -> Prose {
-    Prose::with_commands(&sentence(&without_error_numbers(line)))
+    Prose::with_commands(sentence(line))
 }
 
 impl Finding {
@@ -252,7 +257,10 @@ impl Finding {
 
 impl Findings {
     fn of(found: Result<Vec<Group>, Error>, began: Instant) -> Self {
-        let error = found.as_ref().err().map(Error::to_string);
+        let error = found
+            .as_ref()
+            .err()
+            .map(|error| plain_words(&error.to_string()));
         Self {
             groups: found.unwrap_or_default(),
             error: error.unwrap_or_default(),
@@ -261,24 +269,36 @@ impl Findings {
             took: began.elapsed(),
         }
     }
-
-    pub(super) fn time(&self) -> Time {
-        time::clock(self.at)
-    }
 }
 
 impl Group {
-    pub(super) fn number(&self) -> String {
-        grouped(self.count)
+    /// A drill explains all that follows, and a primary that is down explains the other warnings of its domain.
+    fn rank(&self) -> impl Ord + use<> {
+        let critical = CRITICAL.iter().position(|kind| *kind == self.kind);
+        (
+            self.kind != "drill_begun",
+            critical.unwrap_or(CRITICAL.len()),
+            self.is_of_domains,
+            self.kind != "primary_down",
+            self.alert.is_empty(),
+        )
+    }
+
+    pub(super) fn colour(&self) -> &'static str {
+        match self.kind.as_str() {
+            kind if CRITICAL.contains(&kind) => "red",
+            "zone_unchecked" => "grey",
+            _ => "yellow",
+        }
     }
 
     pub(super) fn runbook(&self) -> String {
         runbooks::title(&self.alert)
     }
 
-    fn unlisted(&self) -> Option<String> {
+    fn unlisted(&self) -> Option<u64> {
         let more = self.count - self.listed.len() as u64;
-        (more > 0).then(|| grouped(more))
+        (more > 0).then_some(more)
     }
 }
 
@@ -304,7 +324,35 @@ mod tests {
             .map(|it| (it.title.as_str(), it.listed.len(), it.unlisted()));
         let expected = [
             ("Quota full", 1, None),
-            ("Primary is down", LISTED_MAX, Some("4,990".to_owned())),
+            ("Primary is down", LISTED_MAX, Some(4_990)),
+        ];
+        assert_eq!(Vec::from_iter(shown), expected);
+    }
+
+    #[test]
+    fn the_gravest_comes_first_and_a_dead_primary_before_a_refused_recipient() {
+        let mut groups = Vec::new();
+        for (kind, domain, alert) in [
+            ("mail_refused", "a.example", "HoldfastPrimaryRefuses"),
+            ("primary_down", "a.example", ""),
+            ("no_tolerance", "", "HoldfastNoFailureTolerance"),
+            ("unprotected", "b.example", ""),
+        ] {
+            let event = Event {
+                kind: kind.to_owned(),
+                domain: domain.to_owned(),
+                alert: alert.to_owned(),
+                ..Event::default()
+            };
+            add(&mut groups, event);
+        }
+        groups.sort_by_key(Group::rank);
+        let shown = groups.iter().map(|it| (it.kind.as_str(), it.colour()));
+        let expected = [
+            ("unprotected", "red"),
+            ("no_tolerance", "yellow"),
+            ("primary_down", "yellow"),
+            ("mail_refused", "yellow"),
         ];
         assert_eq!(Vec::from_iter(shown), expected);
     }

@@ -3,7 +3,11 @@
 //! `pulldown-cmark` would save nothing: turning its events into the console's elements and links takes as many lines.
 
 use askama::Template;
-use holdfast_reports::plain;
+use holdfast_mail::Sentence;
+use holdfast_mail::sentence::Part;
+
+use super::page::plain_words;
+use crate::web::filters;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Block {
@@ -27,24 +31,34 @@ enum Span {
     Text(String),
     Code(String),
     Strong(String),
+    /// A time, or a period.
+    Time(Sentence),
     /// The text, and the name of the runbook.
     Runbook(String, String),
 }
 
 impl Prose {
     /// Parses only code spans. The text can quote another server, which must not be able to insert a link.
-    pub(super) fn with_commands(text: &str) -> Self {
-        let text = plain(text);
-        let mut spans = Vec::new();
-        let mut rest = text.as_str();
+    pub(super) fn with_commands(text: impl Into<Sentence>) -> Self {
+        let mut prose = Self::default();
+        for part in text.into().parts() {
+            match part {
+                Part::Text(text) => prose.add_text(&plain_words(text)),
+                time => prose.spans.push(Span::Time(time.clone().into())),
+            }
+        }
+        prose
+    }
+
+    fn add_text(&mut self, mut rest: &str) {
         while let Some((before, after)) = rest.split_once('`')
             && let Some((code, after)) = after.split_once('`')
         {
-            spans.extend([Span::Text(before.to_owned()), Span::Code(code.to_owned())]);
+            self.spans
+                .extend([Span::Text(before.to_owned()), Span::Code(code.to_owned())]);
             rest = after;
         }
-        spans.push(Span::Text(rest.to_owned()));
-        Self { spans }
+        self.spans.push(Span::Text(rest.to_owned()));
     }
 
     fn read(text: &str) -> Self {
@@ -129,6 +143,13 @@ mod tests {
         let text = Prose::with_commands("550 [a](B.md) <i>\u{202e} `holdfast status` `");
         let expected = "550 [a](B.md) &#60;i&#62;  <code>holdfast status</code> `";
         assert_eq!(text.to_string(), expected);
+    }
+
+    #[test]
+    fn a_time_gets_its_element_and_an_error_loses_its_number() {
+        let text = Sentence::from("Refused (os error 111) since ") + holdfast_mail::Timestamp(0);
+        let html = Prose::with_commands(text).to_string();
+        assert!(html.starts_with("Refused since <time "), "{html}");
     }
 
     #[test]

@@ -1,6 +1,7 @@
-//! The first page: the cluster's health, its figures, its queue over time, and its nodes.
+//! The first page: the verdict, the drawing of the nodes and the problems. Below them are the figures and the queues.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Query, State};
@@ -9,9 +10,8 @@ use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::members::readiness;
 use holdfast_ledger::query::{self, Counts};
 use holdfast_ledger::{KvError, KvRead};
-use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::readable::{bytes, count, grouped};
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::whereabouts::{what_reply_means, why_down};
 use holdfast_reports::faults;
 use holdfast_reports::status::{self, Health, Verdict};
@@ -20,20 +20,22 @@ use holdfast_reports::{DomainStatus, StatusReply, plain};
 use super::domains::{self, Facet};
 use super::findings::{self, Findings};
 use super::markdown::Prose;
-use super::nodes::{self, Map, Region};
-use super::page::{Answer, Frame, age, label, render};
+use super::nodes::{self, Map, Node};
+use super::page::{Answer, Frame, label, plain_words, render};
 use super::session::SignedIn;
 use super::traffic::{self, PERIODS, Period};
 use super::{Console, domain_page};
 use crate::web::chart::Chart;
+use crate::web::filters;
 
 /// Domains with queued mail that are listed.
 const QUEUES_SHOWN: usize = 8;
 
+const PROBLEMS_SHOWN: usize = 5;
 const REMARKS_SHOWN: usize = 8;
 
 #[derive(serde::Deserialize)]
-pub(super) struct Asked {
+pub(super) struct ChartQuery {
     #[serde(default)]
     period: String,
 }
@@ -42,38 +44,39 @@ pub(super) struct Asked {
 #[template(path = "console/overview.html")]
 struct Page {
     frame: Frame,
-    colour: &'static str,
-    headline: &'static str,
-    health: String,
-    figures: [Figure; 4],
+    banner: Banner,
+    status: StatusReply,
+    nodes_may_fail: u64,
+    open: Counts,
     findings: Arc<Findings>,
     /// The numbers of domains by colour. Empty: they are not counted yet.
     colours: Vec<Facet>,
-    chart: Chart,
+    chart: Option<Chart>,
     period: Period,
-    periods: [Period; 3],
-    /// What the chart covers.
-    counted: String,
-    regions: Vec<Region>,
+    nodes: Vec<Node>,
     map: Option<Map>,
     remarks: Vec<Remark>,
-    /// When the remarks were found, and how many are not shown.
-    remarks_note: String,
+    remarks_checked_at: Option<Timestamp>,
     queues: Vec<Queue>,
-    queues_more: Option<String>,
+    /// The reason that most of the queues share. It stands once, above them.
+    common_why: Option<String>,
+    queues_more: u64,
 }
 
-struct Figure {
-    name: &'static str,
-    value: String,
-    note: String,
+struct Banner {
+    colour: &'static str,
+    headline: &'static str,
+    /// The sentences of `holdfast status`.
+    text: String,
+    /// The list of problems says the same as the text.
+    is_folded: bool,
 }
 
 struct Queue {
     link: Option<String>,
     domain: String,
-    messages: String,
-    oldest: String,
+    messages: u64,
+    oldest: Duration,
     why: String,
     details: String,
 }
@@ -88,7 +91,7 @@ struct Remark {
 pub(super) async fn show(
     State(console): State<Arc<Console>>,
     who: SignedIn,
-    Query(asked): Query<Asked>,
+    Query(asked): Query<ChartQuery>,
 ) -> Answer {
     let status = status::with_health(&console.cluster, &console.surveys);
     let (status, findings) = tokio::join!(status, console.finder.recent());
@@ -96,119 +99,111 @@ pub(super) async fn show(
     status.domains.retain(|it| it.domain != DRILL_DOMAIN);
     let view = console.cluster.view();
     let open = traffic::queue(&view)?;
-    let (remarks, remarks_note) = remarks(&view)?;
+    let readiness = readiness::stored(&view)?;
     let period = PERIODS.into_iter().find(|it| it.word == asked.period);
     let period = period.unwrap_or(PERIODS[0]);
-    let (colour, headline, mut health) = banner(&status, health);
-    if status.nodes.iter().any(|it| it.drained && it.reachable) {
-        health.push_str(" A drained node counts only until it is stopped. The page of each node says whether it may be stopped too.");
-    }
     let survey = console.surveys.last();
-    let more = status.domains.len().saturating_sub(QUEUES_SHOWN) as u64 + status.domains_more;
+    let queues = status.domains.iter().take(QUEUES_SHOWN);
+    let queues: Vec<_> = queues
+        .map(|it| queue(&view, it))
+        .collect::<Result<_, _>>()?;
     render(&Page {
         frame: Frame::of(&who, "/"),
-        colour,
-        headline,
-        health,
-        figures: figures(&status, open),
+        banner: banner(&status, &health, &findings),
+        nodes_may_fail: status.nodes_may_fail.into(),
+        open,
         findings,
         colours: survey
             .map(|it| domains::colours(&it.domains))
             .unwrap_or_default(),
         chart: console.traffic.chart(period, now(), open.messages),
         period,
-        periods: PERIODS,
-        counted: format!(
-            "All open mail, without the test messages of drills. {} has counted since {}.",
-            who.node,
-            console.traffic.since().unwrap_or_else(now).minute()
-        ),
-        regions: nodes::regions(&console, &status.nodes),
+        nodes: nodes::by_region(&console, &status.nodes),
         map: Map::of(&status.nodes, &console.watch),
-        remarks,
-        remarks_note,
-        queues: status
-            .domains
-            .iter()
-            .take(QUEUES_SHOWN)
-            .map(|it| queue(&view, it))
-            .collect::<Result<_, _>>()?,
-        queues_more: (more > 0).then(|| count(more, "more domain")),
+        remarks: readiness.remarks.iter().map(remark).collect(),
+        remarks_checked_at: readiness.checked_at,
+        common_why: common_why(&queues),
+        queues_more: (status.domains.len() - queues.len()) as u64 + status.domains_more,
+        queues,
+        status,
     })
 }
 
-/// The colour, a headline, and the sentences of `holdfast status`.
-fn banner(status: &StatusReply, health: Health) -> (&'static str, &'static str, String) {
-    let all = health.to_string();
-    match health.verdict {
-        // The headline speaks only of this node: the other nodes may have a quorum.
-        _ if !status.quorum => ("red", "This node has no quorum", all),
-        _ if faults::cluster::outage(status).is_some() => ("red", "No mail is accepted", all),
-        Verdict::Healthy => ("green", "The cluster is healthy", health.details),
-        Verdict::NoSpare => ("yellow", "The cluster works", health.details),
-        Verdict::Impaired => (
-            "yellow",
-            "The cluster accepts mail, and needs attention",
-            all,
-        ),
+impl Page {
+    fn nodes_up(&self) -> usize {
+        self.status
+            .nodes
+            .iter()
+            .filter(|node| node.reachable)
+            .count()
+    }
+
+    fn nodes_drained(&self) -> usize {
+        self.status.nodes.iter().filter(|node| node.drained).count()
+    }
+
+    fn has_drained_node_up(&self) -> bool {
+        self.status
+            .nodes
+            .iter()
+            .any(|node| node.drained && node.reachable)
+    }
+
+    fn leader(&self) -> Option<&Node> {
+        self.nodes
+            .iter()
+            .find(|node| node.status.id == self.status.leader)
+    }
+
+    fn is_exception(&self, queue: &Queue) -> bool {
+        self.common_why.as_ref() != Some(&queue.why)
+    }
+
+    fn has_exceptions(&self) -> bool {
+        self.queues.iter().any(|queue| self.is_exception(queue))
     }
 }
 
-fn figures(status: &StatusReply, open: Counts) -> [Figure; 4] {
-    let figure = |name, value, note| Figure { name, value, note };
-    let up = status.nodes.iter().filter(|node| node.reachable).count();
-    let leader = status.nodes.iter().find(|node| node.id == status.leader);
-    let drained = status.nodes.iter().filter(|node| node.drained).count();
-    let spare = count(status.nodes_may_fail.into(), "node");
-    [
-        figure(
-            "Nodes up",
-            format!("{up} of {}", status.nodes.len()),
-            if status.quorum && drained > 0 {
-                format!("{drained} drained")
-            } else if status.quorum {
-                format!("{spare} may fail")
-            } else {
-                "no quorum".to_owned()
-            },
-        ),
-        figure(
-            "Leader",
-            leader.map_or_else(|| "None".to_owned(), |node| node.name.clone()),
-            leader.map_or_else(String::new, |node| format!("in region {}", node.region)),
-        ),
-        figure("Open messages", grouped(open.messages), bytes(open.bytes)),
-        match status.copies_min {
-            Some(copies) => figure(
-                "Copies",
-                copies.to_string(),
-                "of each message, at least".to_owned(),
-            ),
-            None => figure("Copies", "–".to_owned(), "no mail is open".to_owned()),
-        },
-    ]
+fn banner(status: &StatusReply, health: &Health, findings: &Findings) -> Banner {
+    let is_down = faults::cluster::outage(status).is_some();
+    let (colour, headline) = match health.verdict {
+        // The headline speaks only of this node: the other nodes may have a quorum.
+        _ if !status.quorum => ("red", "This node has no quorum"),
+        _ if is_down => ("red", "No mail is accepted"),
+        Verdict::Healthy => ("green", "The cluster is healthy"),
+        Verdict::NoSpare => ("yellow", "The cluster works"),
+        Verdict::Impaired => ("yellow", "The cluster accepts mail, and needs attention"),
+    };
+    let is_listed = findings
+        .groups
+        .iter()
+        .any(|it| !it.is_of_domains && it.colour() == "red");
+    Banner {
+        colour,
+        headline,
+        text: health.details.clone(),
+        is_folded: is_listed && !is_down && !status.rehearsal,
+    }
 }
 
-fn remarks(view: &dyn KvRead) -> Result<(Vec<Remark>, String), KvError> {
-    let stored = readiness::stored(view)?;
-    let shown = stored
-        .remarks
+fn remark(remark: &readiness::Remark) -> Remark {
+    Remark {
+        subject: match remark.of.as_str() {
+            "" => label(&remark.subject),
+            of => format!("{}: {}", label(&remark.subject), plain(of)),
+        },
+        found: findings::in_words(&remark.found),
+        fix: Prose::with_commands(remark.fix.as_str()),
+    }
+}
+
+fn common_why(queues: &[Queue]) -> Option<String> {
+    let sharing = |why: &String| queues.iter().filter(|it| it.why == *why).count();
+    let most = queues
         .iter()
-        .take(REMARKS_SHOWN)
-        .map(|remark| Remark {
-            subject: match remark.of.as_str() {
-                "" => label(&remark.subject),
-                of => format!("{}: {}", label(&remark.subject), plain(of)),
-            },
-            found: findings::in_words(&remark.found),
-            fix: Prose::with_commands(&remark.fix),
-        });
-    let more = stored.remarks.len().saturating_sub(REMARKS_SHOWN);
-    let more = (more > 0).then(|| format!("And {more} more. "));
-    let checked = stored
-        .checked_at
-        .map(|at| format!("Checked on {}.", at.minute()));
-    Ok((shown.collect(), more.into_iter().chain(checked).collect()))
+        .map(|it| &it.why)
+        .max_by_key(|why| sharing(why));
+    most.filter(|why| sharing(why) > 1).cloned()
 }
 
 fn queue(view: &dyn KvRead, of: &DomainStatus) -> Result<Queue, KvError> {
@@ -230,8 +225,8 @@ fn queue(view: &dyn KvRead, of: &DomainStatus) -> Result<Queue, KvError> {
         // Only customers' domains have a page, not the domains that customers send mail to.
         link: record.map(|it| domain_page::link(it.name.as_str())),
         domain: to_unicode(&of.domain).into_owned(),
-        messages: grouped(of.messages),
-        oldest: age(of.oldest_ms),
+        messages: of.messages,
+        oldest: now().since(Timestamp(of.oldest_ms)),
         why,
         details: plain(if of.state.is_empty() {
             &of.last_reply

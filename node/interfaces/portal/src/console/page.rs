@@ -117,11 +117,7 @@ pub(super) struct Refusal {
 impl Refusal {
     pub(super) fn new(status: StatusCode, text: impl Into<Advised>) -> Self {
         let Advised { why, fix } = text.into();
-        let lines = [why]
-            .iter()
-            .chain(&fix)
-            .map(|it| sentence(&without_error_numbers(it)))
-            .collect();
+        let lines = [why].iter().chain(&fix).map(|it| sentence(it)).collect();
         Self { status, lines }
     }
 
@@ -220,7 +216,12 @@ pub(super) fn sentence(text: &str) -> String {
     } else {
         text.to_owned()
     };
-    format!("{}.", plain(text.trim_end_matches('.')))
+    format!("{}.", plain_words(text.trim_end_matches('.')))
+}
+
+/// A text that may quote an error of the system, for a place outside the technical details.
+pub(super) fn plain_words(text: &str) -> String {
+    plain(&without_error_numbers(text))
 }
 
 /// Percent-encodes a value for a URL.

@@ -8,6 +8,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::issuer::IssuerId;
+use holdfast_mail::Timestamp;
 use holdfast_operations::accounts::linked::{self, Arrival};
 use holdfast_operations::accounts::oidc::{self, Failure, Registration, RelyingParty};
 use holdfast_operations::accounts::{Attempt, Interface};
@@ -17,7 +18,7 @@ use super::page::{Frame, Refusal};
 use super::session::{self, Posted, SignedIn};
 use crate::single_sign_on::flow::{Beginner, Callback, Flow, Intent};
 use crate::single_sign_on::step::{Content, Halt, Step};
-use crate::web::{Client, Fields, Problem, render};
+use crate::web::{Client, Fields, Problem, filters, render};
 
 pub(super) const LINK_PATH: &str = "/sso/link";
 
@@ -41,7 +42,7 @@ struct StepPage<'a> {
 struct LinkPage<'a> {
     frame: Frame,
     issuer: &'a Issuer,
-    linked_since: Option<String>,
+    linked_since: Option<Timestamp>,
 }
 
 /// A [`Halt`] in the console's frame.
@@ -148,7 +149,7 @@ pub(super) async fn show_link(
     Ok(render(&LinkPage {
         frame: Frame::of(&who, LINK_PATH),
         issuer,
-        linked_since: link.map(|link| link.since.minute()),
+        linked_since: link.map(|link| link.since),
     })?)
 }
 

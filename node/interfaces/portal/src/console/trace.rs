@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Query, State};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Redirect};
 use holdfast_context::Cluster;
 use holdfast_ledger::{BATCH_OCTETS, Content, Disposal, KvError, KvRead, Metered, query};
-use holdfast_mail::Timestamp;
 use holdfast_mail::address::has_part;
 use holdfast_mail::readable::bytes;
-use holdfast_operations::mail_search::{self, Found, Walk, Wanted, finished};
-use holdfast_operations::whereabouts::{self, Reader, Reason, Recipient, Says};
+use holdfast_mail::{MessageId, Timestamp};
+use holdfast_operations::mail_search::{self, MailFilter, Rights, Search, Walk, list_owner};
+use holdfast_operations::whereabouts::{self, Reader, Reason, Recipient, Says, common_cause};
 use holdfast_reports::trace::{self, Case};
 use holdfast_reports::{MailTraceRequest, Traced, plain};
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ use super::Console;
 use super::actions::Button;
 use super::page::{Answer, Frame, Refusal, capital, encoded, render};
 use super::session::SignedIn;
-use crate::web::time;
+use crate::web::filters;
 
 const ROWS_MAX: usize = 200;
 
@@ -41,7 +41,7 @@ const PERIODS: [(&str, &str, u64); 4] = [
 
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
-pub(super) struct Asked {
+pub(super) struct TraceQuery {
     id: String,
     from: String,
     to: String,
@@ -52,8 +52,7 @@ pub(super) struct Asked {
 #[template(path = "console/trace.html")]
 struct Page {
     frame: Frame,
-    asked: Asked,
-    periods: [(&'static str, &'static str, u64); 4],
+    parameters: TraceQuery,
     is_asked: bool,
     /// Why the search failed, or what may be missing.
     notes: Vec<String>,
@@ -67,7 +66,7 @@ struct Page {
 }
 
 struct Step {
-    at: String,
+    at: Timestamp,
     /// Empty: the event belongs to the whole cluster.
     node: String,
     colour: &'static str,
@@ -76,15 +75,15 @@ struct Step {
 }
 
 /// Those recipients of a message of which the same is said.
-struct Row {
-    /// Empty: the node did not accept the mail.
-    id: String,
-    at: String,
-    from: String,
+pub(super) struct Row {
+    /// `None`: the node did not accept the mail.
+    pub(super) id: Option<MessageId>,
+    pub(super) at: Timestamp,
+    pub(super) from: String,
     to: Vec<String>,
-    colour: &'static str,
-    says: Says,
-    reply: String,
+    pub(super) colour: &'static str,
+    pub(super) says: Says,
+    pub(super) reply: String,
     /// The customer's domain in whose queue the recipients are. Empty: there is none.
     domain: String,
     is_on_hold: bool,
@@ -94,17 +93,22 @@ struct Row {
     redelivery: &'static str,
 }
 
+/// The first of several rows that have the same cause. It stands above the table, and they do not repeat it.
+pub(super) fn with_common_cause(rows: &[Row]) -> Option<&Row> {
+    let cause = common_cause(rows.iter().map(|row| row.says.cause.as_str()))?;
+    rows.iter().find(|row| row.says.cause == cause)
+}
+
 pub(super) async fn show(
     State(console): State<Arc<Console>>,
     who: SignedIn,
-    Query(asked): Query<Asked>,
+    Query(parameters): Query<TraceQuery>,
 ) -> Answer {
-    let request = asked.request();
+    let request = parameters.request();
     let mut page = Page {
         frame: Frame::of(&who, "/trace"),
-        is_one: !asked.id.trim().is_empty(),
-        asked,
-        periods: PERIODS,
+        is_one: request.as_ref().is_some_and(|it| !it.ids.is_empty()),
+        parameters,
         is_asked: request.is_some(),
         notes: Vec::new(),
         steps: Vec::new(),
@@ -143,6 +147,10 @@ pub(super) async fn show(
         }
         page.steps = reply.story[left_out..].iter().map(step).collect();
         page.buttons = Button::for_mail(&who, &cluster.view(), id)?;
+    } else if !request.header_id.is_empty() {
+        if let [Case { id: Some(id), .. }] = cases[..] {
+            return Ok(Redirect::to(&format!("/trace?id={id}")).into_response());
+        }
     } else if !add_open_mail(cluster, &request, &mut cases).await? {
         let note = "The queues are too long to search here, so waiting mail from before the chosen time may be missing.";
         page.notes.push(note.to_owned());
@@ -156,7 +164,7 @@ pub(super) async fn show(
             && let Some(mut case) = cases.pop()
         {
             if let Some(id) = case.id
-                && let Some(mut message) = whereabouts::of(&view, id, now)?
+                && let Some(mut message) = whereabouts::locate(&view, id, now)?
             {
                 message.add_attempts(&reports);
                 case.add_state(message);
@@ -169,7 +177,9 @@ pub(super) async fn show(
     page.rows = rows;
     for row in page.rows.iter_mut().filter(|row| row.is_on_hold) {
         let hold = reply.story.iter().rfind(|event| {
-            event.kind == Disposal::Hold.word() && event.id == row.id && event.domain == row.domain
+            event.kind == Disposal::Hold.word()
+                && event.id.parse().ok() == row.id
+                && event.domain == row.domain
         });
         row.held_by = hold.map(|event| plain(&event.by)).unwrap_or_default();
     }
@@ -188,12 +198,12 @@ async fn add_open_mail(
     request: &MailTraceRequest,
     cases: &mut Vec<Case>,
 ) -> Result<bool, KvError> {
-    let wanted = Wanted {
+    let filter = MailFilter {
         from: request.from.clone(),
         to: request.to.clone(),
-        ..Wanted::default()
+        ..MailFilter::default()
     };
-    let mut walk = Walk::new(wanted, None);
+    let mut walk = Walk::new(Search::new(Rights::operator(), filter), None);
     let mut open = BTreeSet::new();
     let known = BTreeSet::from_iter(cases.iter().filter_map(|case| case.id));
     let until = Instant::now() + QUEUE_SEARCH_TIME_MAX;
@@ -201,14 +211,11 @@ async fn add_open_mail(
         && Instant::now() < until
         && let Some(page) = walk.next_in(cluster, ROWS_MAX).await?
     {
-        for found in page {
-            if let Found::Mail { mail, .. } = found
-                && open.insert(mail.row.message)
-                && !known.contains(&mail.row.message)
-            {
+        for row in page.iter().filter(|row| row.queue_entry().is_some()) {
+            if open.insert(row.id) && !known.contains(&row.id) {
                 cases.push(Case {
-                    id: Some(mail.row.message),
-                    at: mail.envelope.received_at,
+                    id: Some(row.id),
+                    at: row.received_at,
                     ..Case::default()
                 });
             }
@@ -218,10 +225,17 @@ async fn add_open_mail(
     Ok(Instant::now() < until)
 }
 
-impl Asked {
+impl TraceQuery {
     /// If the form has an id, its other fields are ignored. `None`: the form is empty.
     fn request(&self) -> Option<MailTraceRequest> {
         let [id, from, to] = [&self.id, &self.from, &self.to].map(|it| it.trim().to_owned());
+        // A sender can quote only the Message-ID.
+        if id.contains('@') {
+            return Some(MailTraceRequest {
+                header_id: id,
+                ..MailTraceRequest::default()
+            });
+        }
         if !id.is_empty() {
             let ids = vec![id];
             return Some(MailTraceRequest {
@@ -243,7 +257,7 @@ impl Asked {
 impl Row {
     /// The rows of the recipients whose address has `wanted`. A notification about such mail has none of them, and
     /// is shown with its own recipient.
-    fn all_of(
+    pub(super) fn all_of(
         view: &dyn KvRead,
         case: &Case,
         wanted: &str,
@@ -267,9 +281,7 @@ impl Row {
         let mut rows = Vec::new();
         for ((_, says, domain, reply), group) in groups {
             let domain = match domain {
-                Some(it) if !query::is_external(view, it)? => {
-                    finished::owner(view, it)?.to_string()
-                }
+                Some(it) if !query::is_external(view, it)? => list_owner(view, it)?.to_string(),
                 _ => String::new(),
             };
             let address = |to: &&Recipient| match to.address.as_str() {
@@ -277,8 +289,8 @@ impl Row {
                 address => plain(address),
             };
             rows.push(Self {
-                id: case.id.map(|id| id.to_string()).unwrap_or_default(),
-                at: time::second(case.at),
+                id: case.id,
+                at: case.at,
                 from: (case.sender.as_deref()).map_or_else(|| "(not recorded)".to_owned(), sender),
                 to: group.iter().map(address).collect(),
                 colour: colour(group[0]),
@@ -299,8 +311,15 @@ impl Row {
         Ok(rows)
     }
 
-    fn first_recipient(&self) -> String {
-        recipients(&self.to)
+    pub(super) fn first_recipient(&self) -> String {
+        match &self.to[..] {
+            [first, _, ..] => format!("{first} and {} more", self.to.len() - 1),
+            one => one.concat(),
+        }
+    }
+
+    pub(super) fn has_cause_of(&self, common: &Option<&Self>) -> bool {
+        common.is_some_and(|it| it.says.cause == self.says.cause)
     }
 
     fn domain_link(&self) -> String {
@@ -373,7 +392,7 @@ fn step(event: &Traced) -> Step {
     };
     let (text, reply) = words(event);
     Step {
-        at: time::second(Timestamp(event.at_ms)),
+        at: Timestamp(event.at_ms),
         node: event.node.clone(),
         colour: match kind.as_str() {
             "accepted" | "delivered" | "passed" | "back" | "completed" => "green",
@@ -386,17 +405,9 @@ fn step(event: &Traced) -> Step {
     }
 }
 
-pub(super) fn sender(reverse_path: &str) -> String {
+fn sender(reverse_path: &str) -> String {
     match reverse_path {
         "" => "<>".to_owned(),
         address => plain(address),
-    }
-}
-
-pub(super) fn recipients(all: &[String]) -> String {
-    match all {
-        [] => String::new(),
-        [only] => plain(only),
-        [first, rest @ ..] => format!("{} and {} more", plain(first), rest.len()),
     }
 }

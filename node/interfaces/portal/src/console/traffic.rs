@@ -13,7 +13,7 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_system::ticker::Ticker;
 use parking_lot::Mutex;
 
-use crate::web::chart::Chart;
+use crate::web::chart::{Chart, PARTS};
 use crate::web::time;
 
 const COUNT_EVERY: Duration = Duration::from_secs(5);
@@ -89,12 +89,21 @@ impl Traffic {
         minutes.retain(|kept, _| kept + MINUTES_KEPT > minute);
     }
 
-    pub(super) fn chart(&self, period: Period, now: Timestamp, queued: u64) -> Chart {
-        let slots = self.slots(period, now, queued);
-        let label =
-            |slot: usize| time::tick(Timestamp(period.minute(slot as u64, now) * MINUTE_MS));
-        Chart::of_queue_slots(format!("{} queued now", grouped(queued)), &slots, label)
-            .shaded("Not counted", |slot| slots.get(slot) == Some(&None))
+    /// The chart begins where the counting does. `None`: too little of its time was counted.
+    pub(super) fn chart(&self, period: Period, now: Timestamp, queued: u64) -> Option<Chart> {
+        let all = self.slots(period, now, queued);
+        let first = all
+            .iter()
+            .position(Option::is_some)?
+            .next_multiple_of(PARTS);
+        let slots = all.get(first..)?;
+        if 2 * slots.iter().flatten().count() <= slots.len() {
+            return None;
+        }
+        let minute = |slot: usize| period.minute((first + slot) as u64, now);
+        let label = |slot| time::tick(Timestamp(minute(slot) * MINUTE_MS));
+        let chart = Chart::of_queue_slots(format!("{} queued now", grouped(queued)), slots, label);
+        Some(chart.shaded("Not counted", |slot| slots.get(slot) == Some(&None)))
     }
 
     /// The longest queue in each slot. The last slot includes `queued`, which is newer than the record.
@@ -106,12 +115,6 @@ impl Traffic {
             counted.map(|(_, messages)| *messages).chain(newest).max()
         };
         (0..period.slots).map(longest).collect()
-    }
-
-    /// The first minute that was counted, and is still kept.
-    pub(super) fn since(&self) -> Option<Timestamp> {
-        let first = self.0.lock().keys().next().copied();
-        first.map(|minute| Timestamp(minute * MINUTE_MS))
     }
 }
 
@@ -137,6 +140,19 @@ mod tests {
         let slots = traffic.slots(PERIODS[1], at(1_015), 3);
         assert_eq!(slots[67..], [None, Some(9), None, Some(0), Some(3)]);
         traffic.record(at(1_004 + MINUTES_KEPT), 0);
-        assert_eq!(traffic.since(), Some(at(1_010)));
+        assert_eq!(traffic.0.lock().keys().next(), Some(&1_010));
+    }
+
+    #[test]
+    fn the_time_before_the_start_is_not_drawn() {
+        let traffic = Traffic::default();
+        let at = |minute: u64| Timestamp(minute * MINUTE_MS);
+        traffic.record(at(1_000), 1);
+        assert!(traffic.chart(PERIODS[0], at(1_000), 1).is_none());
+        for minute in 1_001..1_010 {
+            traffic.record(at(minute), 1);
+        }
+        let chart = traffic.chart(PERIODS[0], at(1_009), 1).unwrap();
+        assert!(!chart.to_string().contains("Not counted"));
     }
 }

@@ -9,16 +9,18 @@ use axum::response::Response;
 use holdfast_ledger::customers::allowance::Allowance;
 use holdfast_ledger::query::{self, Audited, DomainRecord};
 use holdfast_ledger::{Act, Disposal, KvError, KvRead};
+use holdfast_mail::Timestamp;
 use holdfast_operations::audit;
 
 use super::session::SignedIn;
 use crate::Portal;
 use crate::page::{Frame, Problem, count, render};
+use crate::web::filters;
 
 const SHOWN_MAX: usize = 200;
 
 struct Line {
-    at: String,
+    at: Timestamp,
     by: String,
     from: String,
     what: String,
@@ -30,7 +32,7 @@ struct Page {
     frame: Frame,
     lines: Vec<Line>,
     /// Entries up to this time may be missing.
-    lost_until: Option<String>,
+    lost_until: Option<Timestamp>,
     has_older: bool,
 }
 
@@ -43,9 +45,7 @@ pub(crate) async fn show(
     let lines = lines(&portal.cluster.view(), &record)?;
     let lost_until = Allowance::of(&portal.cluster.view(), &record.name)?.audit_lost_until();
     render(&Page {
-        lost_until: lost_until
-            .filter(|at| *at >= record.created_at)
-            .map(|at| at.minute()),
+        lost_until: lost_until.filter(|at| *at >= record.created_at),
         has_older: lines.len() == SHOWN_MAX,
         frame: Frame::of(&who, record.name.as_str(), "log"),
         lines,
@@ -88,7 +88,7 @@ fn lines(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<Line>, KvError>
 
 fn line(entry: &Audited) -> Line {
     Line {
-        at: entry.at.minute(),
+        at: entry.at,
         by: entry.by.clone(),
         from: entry.from.clone(),
         what: match entry.act {
@@ -120,7 +120,7 @@ fn disposal(how: Disposal, messages: u64) -> String {
 mod tests {
     use holdfast_ledger::customers::account::AccountChange;
     use holdfast_ledger::{Batch, Command, MemoryKv, Primary, Reply, apply_batch};
-    use holdfast_mail::{Domain, Timestamp};
+    use holdfast_mail::Domain;
     use holdfast_operations::Person;
 
     use super::*;

@@ -1,8 +1,12 @@
 //! The page that asks for confirmation before an action that cannot be undone.
 
 use askama::Template;
+use holdfast_mail::Sentence;
+use holdfast_operations::mail_search::MailRow;
 
+use super::mail::{Line, Note};
 use crate::page::Frame;
+use crate::web::filters;
 
 #[derive(Template)]
 #[template(path = "customer/question.html")]
@@ -10,9 +14,9 @@ pub(crate) struct Question {
     pub(crate) frame: Frame,
     pub(crate) title: String,
     /// The consequences of confirming.
-    pub(crate) sentences: Vec<String>,
+    pub(crate) sentences: Vec<Sentence>,
     /// The messages that the question is about, if the customer has selected some.
-    pub(crate) messages: Vec<super::mail::Line>,
+    pub(crate) messages: Vec<(MailRow, Option<Note>)>,
     /// The path to which the confirmation is posted, below `/d/DOMAIN/`.
     pub(crate) path: &'static str,
     /// The hidden fields of the confirmation.

@@ -7,11 +7,11 @@ use axum::http::request::Parts;
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Command, KvError, KvRead, Reply};
-use holdfast_mail::Domain;
 use holdfast_operations::Person;
 use holdfast_operations::accounts::{Session, SessionKey};
 use holdfast_operations::audit::{commit, deadline};
 
+use crate::domain_status::lookup::domain_of;
 use crate::inbox::{Visitor, sessions};
 pub(crate) use crate::web::Fields;
 use crate::web::cost::{Party, Payer};
@@ -132,17 +132,6 @@ impl SignedIn {
     pub(crate) fn domain(&self, portal: &Portal, name: &str) -> Result<DomainRecord, Problem> {
         domain_of(portal, &self.session.account.domains, name)
     }
-}
-
-pub(crate) fn domain_of(
-    portal: &Portal,
-    domains: &[Domain],
-    name: &str,
-) -> Result<DomainRecord, Problem> {
-    let name = Domain::parse(name).map_err(|_| Problem::NotFound)?;
-    let domain = domains.iter().find(|domain| domain.own_name() == name);
-    let domain = domain.ok_or(Problem::NotFound)?;
-    query::domain(&portal.cluster.view(), domain)?.ok_or(Problem::NotFound)
 }
 
 impl Portal {

@@ -65,25 +65,27 @@ impl Copies {
         copies(&self.0.load(), seq)
     }
 
-    /// Where each recipient of a message is. Only the nodes know that an external server cannot be reached.
+    /// Where each recipient of a sent message is. The caller chooses those that its reader may see.
     pub(crate) fn whereabouts(
         &self,
         view: &dyn KvRead,
         id: MessageId,
         now: Timestamp,
     ) -> Result<Vec<Recipient>, KvError> {
-        let mut all = whereabouts::of(view, id, now)?.map_or_else(Vec::new, |it| it.recipients);
+        let message = whereabouts::locate(view, id, now)?;
+        Ok(self.with_attempts(message.map_or_else(Vec::new, |it| it.recipients)))
+    }
+
+    /// Only the nodes know that an external server cannot be reached.
+    pub(crate) fn with_attempts(&self, mut recipients: Vec<Recipient>) -> Vec<Recipient> {
         let answers = self.0.load();
-        for to in &mut all {
-            if let Some(tried) = to
-                .domain
-                .as_ref()
-                .and_then(|it| answers.tries.get(it.as_str()))
-            {
+        for to in &mut recipients {
+            let domain = to.domain.as_ref();
+            if let Some(tried) = domain.and_then(|it| answers.tries.get(it.as_str())) {
                 to.add_attempts(tried);
             }
         }
-        Ok(all)
+        recipients
     }
 
     /// When the domain's primary is tried again, according to the node that delivers the domain's mail.

@@ -1,7 +1,11 @@
-//! Collects the facts about a domain that its pages and the API show. `customer/overview/` turns them into sentences.
+//! Collects the facts about a domain that its pages and the API show. `headline.rs` turns them into sentences.
 
 pub(crate) mod cache;
 pub(crate) mod copies;
+pub(crate) mod grace;
+pub(crate) mod headline;
+pub(crate) mod lookup;
+mod other_problems;
 pub(crate) mod replies;
 
 use std::time::Duration;
@@ -15,8 +19,8 @@ use holdfast_operations::domains::state::{DomainState, Kind, States, quota};
 use holdfast_operations::mail_search::{self, Tally};
 
 use super::Portal;
-use crate::customer::settings::grace::Grace;
 use crate::page::{bytes, count, grouped};
+use grace::Grace;
 
 /// How long the overview names an outage that has ended.
 const OUTAGE_SHOWN: Duration = Duration::from_secs(86_400);

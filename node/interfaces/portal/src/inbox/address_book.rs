@@ -270,15 +270,16 @@ fn colleagues(view: &dyn KvRead, domain: &Domain) -> Result<Arc<[Contact]>, KvEr
 
 /// The newest first. Domains are in A-labels, in which a look-alike stands out.
 async fn proven_senders(portal: &Portal, visitor: &Visitor) -> Result<Vec<Mailbox>, KvError> {
-    let found = list::newest(portal, visitor, None, MESSAGES_MAX).await?;
+    let page = list::newest(portal, visitor, None, MESSAGES_MAX).await?;
     let view = portal.cluster.view();
     let mut senders = Vec::new();
-    for (row, summary) in found.mail {
+    for row in &page.rows {
+        let summary = row.summary();
         if let Ok(address) = Address::parse(&summary.from_address, true)
-            && !row.sender().is_empty()
+            && !row.sender.is_empty()
             && !visitor.is_named(&address)
-            && let Some(envelope) = query::envelope(&view, row.id())?
-            && trust(&envelope, &summary) == Trust::Proven
+            && let Some(envelope) = query::envelope(&view, row.id)?
+            && trust(&envelope, summary) == Trust::Proven
         {
             senders.push(Mailbox {
                 name: shown(&summary.from_name),

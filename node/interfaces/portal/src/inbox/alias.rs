@@ -9,8 +9,9 @@ use holdfast_ledger::query;
 use holdfast_mail::ip::network::enclosing_networks;
 use tokio::sync::Mutex;
 
-use super::turns::Turns;
 use super::visitor::typed_address;
+use holdfast_system::turns::Turns;
+
 use crate::Portal;
 use crate::page::Problem;
 use crate::web::Client;

@@ -155,7 +155,7 @@ async fn prefilled(
     let was_used = |sender: &Address| {
         let is_sender = |other: &Address| other.as_str().eq_ignore_ascii_case(sender.as_str());
         if is_sent {
-            row.sender().eq_ignore_ascii_case(sender.as_str())
+            row.sender.eq_ignore_ascii_case(sender.as_str())
         } else {
             opened
                 .envelope

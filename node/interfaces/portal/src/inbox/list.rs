@@ -9,28 +9,28 @@ use axum::extract::{Query, State};
 use axum::response::Response;
 use holdfast_cluster::now;
 use holdfast_ledger::{KvError, Seq, query};
-use holdfast_mail::Summary;
+use holdfast_mail::Timestamp;
 use holdfast_message::{Trust, trust};
+use holdfast_operations::mail_search::words::Words;
+use holdfast_operations::mail_search::{
+    MailPage, MailRow, Order, Rights, Search, State as MailState,
+};
 use tokio::time::Instant;
 
+use super::Visitor;
 use super::sent::{self, Sent};
-use super::{STATES, Visitor};
 use crate::Portal;
 use crate::customer::mail::{Line, PAGE, search_text};
-use crate::page::{Frame, Problem, count, render, with_parameter};
+use crate::page::{Frame, Problem, render, with_parameter};
 use crate::reading::Reader;
-use crate::search::blind_copies::BlindCopies;
-use crate::search::newest::Search;
-use crate::search::rows::{Found, Row};
-use crate::search::words::Words;
-use crate::web::Reservation;
+use crate::web::{Reservation, filters};
 
 /// A search that takes longer ends early, and the person can continue it.
 const TIME_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
-pub(super) struct Asked {
+pub(super) struct ListQuery {
     q: String,
     before: Option<u64>,
     /// The nonce of the form that was just sent, so that the browser deletes its draft.
@@ -48,20 +48,24 @@ enum Folder {
 struct Page {
     frame: Frame,
     is_sent_mail: bool,
-    asked: Asked,
+    parameters: ListQuery,
     entries: Vec<Entry>,
     /// The position of the next page.
     next: Option<u64>,
-    /// A sentence about the state of the primary.
-    about: &'static str,
-    /// A warning about sent messages that are still queued. Empty: none is late.
-    late: String,
+    is_down: bool,
+    is_paused: bool,
+    /// Sent messages that are queued for too long.
+    late: u64,
     has_failed_blind_copy: bool,
-    link_ends: String,
+    /// The person has signed in through the company's issuer, and not with a link.
+    has_issuer: bool,
+    /// The link ends earlier if the server returns.
+    is_prolonged: bool,
+    ends_at: Timestamp,
 }
 
 struct Entry {
-    line: Line,
+    row: MailRow,
     link: String,
     is_unread: bool,
     is_answered: bool,
@@ -92,75 +96,56 @@ pub(super) async fn received(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
     memory: Reservation,
-    Query(asked): Query<Asked>,
+    Query(parameters): Query<ListQuery>,
 ) -> Result<Response, Problem> {
-    show(&portal, &visitor, &memory, asked, Folder::Received).await
+    show(&portal, &visitor, &memory, parameters, Folder::Received).await
 }
 
 pub(super) async fn sent(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
     memory: Reservation,
-    Query(asked): Query<Asked>,
+    Query(parameters): Query<ListQuery>,
 ) -> Result<Response, Problem> {
-    show(&portal, &visitor, &memory, asked, Folder::Sent).await
+    show(&portal, &visitor, &memory, parameters, Folder::Sent).await
 }
 
 async fn show(
     portal: &Arc<Portal>,
     visitor: &Visitor,
     memory: &Reservation,
-    mut asked: Asked,
+    mut parameters: ListQuery,
     folder: Folder,
 ) -> Result<Response, Problem> {
-    asked.q = search_text(&asked.q);
+    parameters.q = search_text(&parameters.q);
     let mut list = List {
         portal,
         visitor,
         memory,
         folder,
-        typed: &asked.q,
-        words: Words::of(&asked.q),
+        typed: &parameters.q,
+        words: Words::new(&parameters.q),
         has_failed_blind_copy: false,
     };
-    let (mut entries, next) = list.page(asked.before.map(Seq)).await?;
+    let (mut entries, next) = list.page(parameters.before.map(Seq)).await?;
     list.add_previews(&mut entries).await?;
     let has_failed_blind_copy = list.has_failed_blind_copy;
     let view = portal.cluster.view();
     let is_down = query::reach(&view, &visitor.domain)?.is_some_and(|it| it.down.is_some())
         || query::running_outage(&view, &visitor.domain)?.is_some();
-    let about = if is_down {
-        "Your company\u{2019}s mail server is down. Your new mail waits here, and goes to your mailbox when the server is back."
-    } else if query::policy(&view, &visitor.domain)?.stop.is_some() {
-        "Your administrator has paused delivery to your company\u{2019}s server. Your new mail waits here until that ends."
-    } else {
-        "Your company\u{2019}s server takes mail. This list has only the mail that has waited here. All your mail is in your usual mail program."
-    };
-    let end = query::key_end(&view, &visitor.domain, &visitor.key)?;
-    let lasts = if visitor.key.is_prolonged && query::is_away(&view, &visitor.domain)? {
-        "while the server is down, at most "
-    } else {
-        ""
-    };
     render(&Page {
         frame: visitor.frame(),
         is_sent_mail: folder == Folder::Sent,
         entries,
         next: next.map(|seq| seq.0),
-        about,
-        late: match sent::late(&view, visitor, now())? {
-            0 => String::new(),
-            late => format!(
-                "Not delivered yet: {} that you have sent.",
-                count(late, "message")
-            ),
-        },
+        is_down,
+        is_paused: query::policy(&view, &visitor.domain)?.stop.is_some(),
+        late: sent::late(&view, visitor, now())?,
         has_failed_blind_copy,
-        link_ends: match visitor.key.issuer {
-            Some(_) => format!("You are signed in until {}.", end.minute()),
-            None => format!("Your link lasts {lasts}until {}.", end.minute()),
-        },
-        asked,
+        has_issuer: visitor.key.issuer.is_some(),
+        is_prolonged: visitor.key.is_prolonged && query::is_away(&view, &visitor.domain)?,
+        ends_at: query::key_end(&view, &visitor.domain, &visitor.key)?,
+        parameters,
     })
 }
 
@@ -196,7 +181,7 @@ impl List<'_> {
         )?;
         loop {
             let found = newest(self.portal, self.visitor, before, PAGE).await?;
-            for (row, summary) in &found.mail {
+            for row in &found.rows {
                 let sent = Sent::of(
                     &self.portal.cluster.view(),
                     &self.portal.copies,
@@ -211,21 +196,18 @@ impl List<'_> {
                     Folder::Sent => sent.is_some(),
                 };
                 if is_wanted && let Some(search) = &search {
-                    let missing = self.words.missing_in(summary);
-                    is_wanted = search.finds(self.memory, row.id(), missing).await?;
+                    let missing = self.words.missing_in(row.summary());
+                    is_wanted = search.finds(self.memory, row.id, missing).await?;
                 }
                 if is_wanted {
-                    let is_read = marks.is_read(row.seq());
-                    let is_answered = marks.is_answered(row.seq());
-                    entries.push(self.entry(row, summary, sent, is_read, is_answered)?);
+                    let is_read = marks.is_read(row.seq);
+                    let is_answered = marks.is_answered(row.seq);
+                    entries.push(self.entry(row, sent, is_read, is_answered)?);
                 }
                 if entries.len() == PAGE || Instant::now() >= until {
                     let is_last = found.next.is_none()
-                        && found
-                            .mail
-                            .last()
-                            .is_some_and(|(last, _)| last.id() == row.id());
-                    return Ok((entries, (!is_last).then(|| row.seq())));
+                        && found.rows.last().is_some_and(|last| last.id == row.id);
+                    return Ok((entries, (!is_last).then_some(row.seq)));
                 }
             }
             before = found.next;
@@ -236,9 +218,9 @@ impl List<'_> {
     }
 
     async fn add_previews(&self, entries: &mut [Entry]) -> Result<(), Problem> {
-        let lines = Vec::from_iter(entries.iter().map(|entry| &entry.line));
+        let rows = Vec::from_iter(entries.iter().map(|entry| &entry.row));
         let previews = Reader::of_visitor(self.visitor)
-            .previews(self.portal, self.memory.customer(), &lines)
+            .previews(self.portal, self.memory.customer(), &rows)
             .await?;
         for (entry, preview) in entries.iter_mut().zip(previews) {
             entry.first_line = preview.first_line;
@@ -250,17 +232,16 @@ impl List<'_> {
     }
 
     /// The alias by which the message has come, unless it is also addressed to the mailbox.
-    fn alias(&self, row: &Row) -> Option<String> {
+    fn alias(&self, row: &MailRow) -> Option<String> {
         if self.visitor.inbox.aliases.is_empty() {
             return None;
         }
-        let recipients = row.recipients();
         let mailbox = self.visitor.address.as_str();
-        if recipients.iter().any(|to| to.eq_ignore_ascii_case(mailbox)) {
+        if row.addresses().any(|to| to.eq_ignore_ascii_case(mailbox)) {
             return None;
         }
-        let alias = recipients
-            .iter()
+        let alias = row
+            .addresses()
             .filter_map(|to| holdfast_mail::Address::from_stored(to).ok())
             .find(|to| self.visitor.is_named(to))?;
         Some(format!("{}@", alias.local().to_lowercase()))
@@ -268,22 +249,16 @@ impl List<'_> {
 
     fn entry(
         &self,
-        row: &Row,
-        summary: &Summary,
+        row: &MailRow,
         sent: Option<Sent>,
         is_read: bool,
         is_answered: bool,
     ) -> Result<Entry, KvError> {
-        let envelope = match row {
-            Row::Open(open) => Some(open.envelope.clone()),
-            Row::Finished(_) => {
-                query::envelope(&self.portal.cluster.view(), row.id())?.map(Arc::new)
-            }
-        };
+        let envelope = query::envelope(&self.portal.cluster.view(), row.id)?;
         let sent = sent.filter(|_| self.folder == Folder::Sent);
-        let link = with_parameter(&format!("/inbox/mail/{}", row.id()), "q", self.typed);
+        let link = with_parameter(&format!("/inbox/mail/{}", row.id), "q", self.typed);
         Ok(Entry {
-            line: Line::personal(row, summary),
+            row: row.clone(),
             link: self.visitor.frame().link(link),
             is_unread: !is_read
                 && sent.is_none()
@@ -292,7 +267,7 @@ impl List<'_> {
             alias: self.alias(row).unwrap_or_default(),
             sent,
             first_line: String::new(),
-            trust: envelope.map_or(Trust::Unproven, |it| trust(&it, summary)),
+            trust: envelope.map_or(Trust::Unproven, |it| trust(&it, row.summary())),
         })
     }
 }
@@ -303,25 +278,19 @@ pub(super) async fn newest(
     visitor: &Visitor,
     before: Option<Seq>,
     limit: usize,
-) -> Result<Found, KvError> {
-    let mut all = Found::default();
+) -> Result<MailPage, KvError> {
+    let mut all = MailPage::default();
     for (domain, inbox) in visitor.domains() {
-        let search = Search {
-            domain,
-            states: &STATES,
-            only_missed: false,
-            words: Words::default(),
-            inbox: Some(inbox),
-            // An inbox shows no recipients from these rows but its own.
-            blind_copies: BlindCopies::Shown,
-        };
-        let found = search.page(portal, before, limit).await?;
-        all.mail.extend(found.mail);
-        all.next = all.next.max(found.next);
+        let search = Search::all(Rights::inbox(domain, inbox));
+        let page = search
+            .page(&portal.cluster, domain, Order::NewestFirst, before, limit)
+            .await?;
+        all.rows.extend(page.rows);
+        all.next = all.next.max(page.next);
     }
     // Older rows wait for the next page, because some domain has not been searched that far.
-    all.mail.retain(|(row, _)| Some(row.seq()) >= all.next);
-    all.mail.sort_by_key(|(row, _)| Reverse(row.seq()));
-    all.mail.dedup_by_key(|(row, _)| row.id());
+    all.rows.retain(|row| Some(row.seq) >= all.next);
+    all.rows.sort_by_key(|row| Reverse(row.seq));
+    all.rows.dedup_by_key(|row| row.id);
     Ok(all)
 }

@@ -25,29 +25,18 @@ mod list;
 pub(crate) mod sent;
 pub(crate) mod sign_in;
 mod submission;
-pub(crate) mod turns;
 mod visitor;
 mod write;
 
 use std::sync::Arc;
 
 use axum::routing::{get, post};
-use holdfast_ledger::State as MailState;
 
 use crate::costs::{self, PUBLIC, PUBLIC_FORM, READING, REVOCATION};
 use crate::web::Routes;
 use crate::web::cost::Payer;
 use crate::{Portal, reading};
 pub(crate) use visitor::{Visitor, sessions};
-
-/// The states that an inbox shows. Mail on hold and deleted mail are hidden, because they may be harmful.
-pub(crate) const STATES: [MailState; 5] = [
-    MailState::Queued,
-    MailState::Refused,
-    MailState::Delivered,
-    MailState::Bounced,
-    MailState::Dropped,
-];
 
 pub(crate) fn routes() -> Routes<Arc<Portal>> {
     let page = costs::PAGE.by(Payer::Link);

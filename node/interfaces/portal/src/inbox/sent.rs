@@ -6,12 +6,12 @@ use holdfast_ledger::query::{self, SENT_LATE_AFTER, is_disclosed};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::{Address, Envelope, ReversePath, Timestamp};
 use holdfast_message::shown;
+use holdfast_operations::mail_search::MailRow;
 use holdfast_operations::whereabouts::Reader;
 
 use super::Visitor;
 use crate::domain_status::copies::Copies;
 use crate::reading::progress::{self, Recipient, State};
-use crate::search::rows::Row;
 
 /// How many of a domain's oldest outgoing messages [`late`] examines.
 const WAITING_MAX: usize = 500;
@@ -55,13 +55,13 @@ impl Sent {
         view: &dyn KvRead,
         copies: &Copies,
         visitor: &Visitor,
-        row: &Row,
+        row: &MailRow,
         now: Timestamp,
     ) -> Result<Option<Self>, KvError> {
-        if !Address::from_stored(row.sender()).is_ok_and(|it| visitor.is_named(&it)) {
+        if !Address::from_stored(&row.sender).is_ok_and(|it| visitor.is_named(&it)) {
             return Ok(None);
         }
-        let envelope = query::envelope(view, row.id())?;
+        let envelope = query::envelope(view, row.id)?;
         let Some(envelope) = envelope
             .as_ref()
             .filter(|it| own_sender(visitor, it).is_some())

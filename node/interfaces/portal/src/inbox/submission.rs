@@ -46,7 +46,7 @@ pub(super) enum NotSent {
     Recipient { to: Address, why: &'static str },
     #[error("{0}")]
     Rejected(#[from] Rejected),
-    #[error("this node has no room for mail")]
+    #[error("this server has no room for mail")]
     NoRoom,
     #[error("{0}")]
     NotSigned(signer::NotSigned),

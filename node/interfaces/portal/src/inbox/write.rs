@@ -22,7 +22,7 @@ use super::submission::{self, NotSent, Written};
 use super::{Visitor, address_book, code};
 use crate::Portal;
 use crate::customer::session::Fields;
-use crate::page::{Frame, Problem, bytes, for_customers, render, with_parameter};
+use crate::page::{Frame, Problem, bytes, render, with_parameter};
 use crate::reading::Reader;
 use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Revocations, Size};
 use crate::web::{Reservation, TruncatedFields, bulk};
@@ -132,7 +132,7 @@ pub(super) async fn send(
     };
     Ok((
         problem.status(),
-        form::page(&portal, &visitor, form, for_customers(&text) + files).await?,
+        form::page(&portal, &visitor, form, text + files).await?,
     )
         .into_response())
 }
@@ -263,7 +263,7 @@ fn mark_answered(
     let position = Reader::of_visitor(visitor)
         .rows(&view, id)?
         .swap_remove(0)
-        .seq();
+        .seq;
     let mut names = vec![visitor.inbox.name.clone()];
     if alias != visitor.inbox.name {
         for person in query::each_inbox(&view, &visitor.domain) {
@@ -354,7 +354,9 @@ fn not_sent(why: NotSent) -> Problem {
         NotSent::Rejected(Rejected::Unreadable | Rejected::Upgrading) => Problem::Unable(why.to_string()),
         NotSent::Recipient { .. } | NotSent::Rejected(_) => Problem::Wrong(why.to_string()),
         NotSent::Unreadable(error) => error.into(),
-        NotSent::NoRoom | NotSent::NotSigned(_) | NotSent::NotAccepted(_) | NotSent::Unknown(_) => Problem::Unable(why.to_string()),
+        NotSent::NotAccepted(why) => holdfast_operations::Error::from(why).into(),
+        NotSent::Unknown(_) => Problem::Unable("our servers have not confirmed the message in time".to_owned()),
+        NotSent::NoRoom | NotSent::NotSigned(_) => Problem::Unable(why.to_string()),
     }
 }
 

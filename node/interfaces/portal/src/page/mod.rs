@@ -12,7 +12,6 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
 pub(super) use holdfast_mail::readable::{bytes, count, count_is, grouped, span_in_words};
-pub(super) use holdfast_mail::released::for_customers;
 use holdfast_operations::provider::brand::{Brand, contact_link, name};
 
 use crate::customer::navigation::{self, Tab};
@@ -176,7 +175,7 @@ fn of_problem_at(problem: Problem, path: &str, is_of_form: bool) -> Response {
             Problem::Unable(_) => "Not possible now",
             _ => "That did not work",
         },
-        text: for_customers(&problem.text()),
+        text: problem.text(),
     };
     match html(&page) {
         Ok(text) => with_retry((problem.status(), Html(text)).into_response()),

@@ -14,7 +14,7 @@ use holdfast_decoder::messages::{Attachment, File, Html};
 use holdfast_message::{content_disposition, without_blind_copies};
 use memchr::memmem;
 
-use super::{Asked, Opened, Reservation, not_read};
+use super::{MessageRequest, ReadableMessage, Reservation, not_read};
 use crate::Portal;
 use crate::page::Problem;
 
@@ -37,7 +37,7 @@ const HARMLESS_TYPES: [&str; 6] = [
 
 pub(super) async fn html(
     State(portal): State<Arc<Portal>>,
-    asked: Asked,
+    asked: MessageRequest,
 ) -> Result<Response, Problem> {
     let opened = asked.open(&portal, "its HTML")?;
     let html = opened.decode(&portal, &asked.memory, Html).await??;
@@ -67,7 +67,7 @@ pub(super) async fn html(
 
 pub(super) async fn attachment(
     State(portal): State<Arc<Portal>>,
-    asked: Asked,
+    asked: MessageRequest,
 ) -> Result<Response, Problem> {
     let number = asked.number.ok_or(Problem::NotFound)?;
     let opened = asked.open(&portal, &format!("attachment {number}"))?;
@@ -76,7 +76,7 @@ pub(super) async fn attachment(
 
 pub(super) async fn source(
     State(portal): State<Arc<Portal>>,
-    asked: Asked,
+    asked: MessageRequest,
 ) -> Result<Response, Problem> {
     asked
         .reader
@@ -85,7 +85,7 @@ pub(super) async fn source(
         .await
 }
 
-impl Opened {
+impl ReadableMessage {
     /// Downloads an attachment. `number` counts from 1.
     pub(crate) async fn attachment(
         &self,

@@ -1,6 +1,7 @@
 //! The words and times in the box above a message that has a calendar.
 
-use holdfast_mail::Timestamp;
+use holdfast_mail::sentence::Part;
+use holdfast_mail::{Sentence, Timestamp};
 use holdfast_message::invitation::{Attendance, Dates, Invitation, Purpose, When};
 use jiff::tz::TimeZone;
 
@@ -9,7 +10,7 @@ use crate::web::time;
 pub(super) struct Event {
     pub(super) facts: Invitation,
     pub(super) heading: &'static str,
-    pub(super) when: String,
+    pub(super) when: Sentence,
     /// The sender's name for a zone whose rules are unknown. `when` is then in that zone.
     pub(super) unknown_zone: String,
     pub(super) series: &'static str,
@@ -98,10 +99,12 @@ fn in_zone(wall: Timestamp, name: &str) -> Option<Timestamp> {
 }
 
 /// An end by another clock than the beginning is left out.
-fn when(begins: When, ends: Option<When>) -> String {
-    match (begins, ends) {
-        (When::Utc(from), Some(When::Utc(until))) if from < until => time::span(from, until),
-        (When::Utc(at), _) => at.minute(),
+fn when(begins: When, ends: Option<When>) -> Sentence {
+    let in_every_zone = match (begins, ends) {
+        (When::Utc(from), Some(When::Utc(until))) if from < until => {
+            return Part::Period(from, until).into();
+        }
+        (When::Utc(at), _) => return at.into(),
         (When::Day(first), Some(When::Day(last))) => {
             format!("{} – {}", time::date(first), time::date(last))
         }
@@ -117,7 +120,8 @@ fn when(begins: When, ends: Option<When>) -> String {
             }),
         ) if zone == of_end && from < wall.plus(later) => time::wall(from, Some(wall.plus(later))),
         (When::Local { wall, .. }, _) => time::wall(wall, None),
-    }
+    };
+    in_every_zone.into()
 }
 
 #[cfg(test)]

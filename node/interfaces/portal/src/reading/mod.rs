@@ -22,21 +22,19 @@ use holdfast_context::history;
 use holdfast_decoder::messages::{Read, Searched, Take, TooComplex};
 use holdfast_decoder::{Done, Failed};
 use holdfast_ledger::customers::account::Account;
-use holdfast_ledger::customers::inbox::Inbox;
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_operations::Person;
+use holdfast_operations::mail_search::{MailRow, Rights, Search};
 
+use crate::Portal;
 use crate::costs::READING;
 use crate::customer::session::SignedIn;
 use crate::inbox::Visitor;
 use crate::page::{Frame, Problem, with_parameter};
-use crate::search::blind_copies::BlindCopies;
-use crate::search::rows::Row;
 use crate::web::bulk::in_own_task;
 use crate::web::cost::Payer;
 use crate::web::{Reservation, Routes};
-use crate::{Portal, search};
 
 /// A larger message can only be downloaded.
 const MESSAGE_OCTETS_MAX: u64 = 64 << 20;
@@ -46,6 +44,9 @@ const DEPTH_MAX: usize = 8;
 
 /// How long a body may take to come from another node.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The time for reading the headers of some messages that have no stored summary.
+pub(crate) const HEADERS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The routes below a message's path.
 pub(crate) fn routes(payer: Payer) -> Routes<Arc<Portal>> {
@@ -59,7 +60,8 @@ pub(crate) fn routes(payer: Payer) -> Routes<Arc<Portal>> {
 
 /// An account or inbox that asks for a message, with its rights.
 pub(crate) struct Reader {
-    domain: Domain,
+    /// Each domain in which the reader has mail. An account reads in one at a time.
+    rights: Vec<(Domain, Rights)>,
     /// `None`: an account, which reads all mail of the domain.
     visitor: Option<Visitor>,
     /// Why the account may see only the message's line in the list, and not its content.
@@ -70,7 +72,7 @@ pub(crate) struct Reader {
 }
 
 /// A message that the reader may read.
-pub(crate) struct Opened {
+pub(crate) struct ReadableMessage {
     pub(crate) envelope: Envelope,
     /// The domains whose mail is read. With an alias, that need not be the reader's own.
     owners: Vec<Domain>,
@@ -106,7 +108,7 @@ impl Reader {
     ) -> Result<Self, Problem> {
         Ok(Self {
             refusal: query::reading_refusal(view, &domain, account)?,
-            domain,
+            rights: vec![(domain.clone(), Rights::account(view, &domain, account)?)],
             visitor: None,
             account: Some(account.clone()),
             person,
@@ -114,8 +116,9 @@ impl Reader {
     }
 
     pub(crate) fn of_visitor(visitor: &Visitor) -> Self {
+        let rights = |(domain, inbox): (&Domain, _)| (domain.clone(), Rights::inbox(domain, inbox));
         Self {
-            domain: visitor.domain.clone(),
+            rights: visitor.domains().map(rights).collect(),
             visitor: Some(visitor.clone()),
             refusal: None,
             account: None,
@@ -124,43 +127,15 @@ impl Reader {
     }
 
     /// The rows of the message that the reader may see. Any other message gives [`Problem::NotFound`].
-    pub(crate) fn rows(&self, view: &dyn KvRead, id: MessageId) -> Result<Vec<Row>, Problem> {
-        let found = self.rows_with_domains(view, id)?;
-        Ok(found.into_iter().map(|(_, row)| row).collect())
-    }
-
-    /// The domains in which the reader has mail, each with an inbox's names there. An account reads all names.
-    fn domains(&self) -> Vec<(&Domain, Option<&Inbox>)> {
-        match &self.visitor {
-            None => vec![(&self.domain, None)],
-            Some(visitor) => visitor
-                .domains()
-                .map(|(domain, inbox)| (domain, Some(inbox)))
-                .collect(),
+    pub(crate) fn rows(&self, view: &dyn KvRead, id: MessageId) -> Result<Vec<MailRow>, Problem> {
+        let mut rows = Vec::new();
+        for (_, rights) in &self.rights {
+            rows.extend(Search::all(rights.clone()).message_rows(view, id)?);
         }
-    }
-
-    fn rows_with_domains(
-        &self,
-        view: &dyn KvRead,
-        id: MessageId,
-    ) -> Result<Vec<(&Domain, Row)>, Problem> {
-        let mut found = Vec::new();
-        for (domain, inbox) in self.domains() {
-            let mut rows = search::rows::rows(view, domain, &[id])?;
-            if let Some(inbox) = inbox {
-                rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
-                rows = Vec::from_iter(search::rows::in_inbox(view, domain, inbox, rows)?);
-            }
-            if let Some(account) = &self.account {
-                BlindCopies::of(view, domain, account)?.apply(view, &mut rows)?;
-            }
-            found.extend(rows.into_iter().map(|row| (domain, row)));
-        }
-        if found.is_empty() {
+        if rows.is_empty() {
             Err(Problem::NotFound)
         } else {
-            Ok(found)
+            Ok(rows)
         }
     }
 
@@ -170,7 +145,7 @@ impl Reader {
         portal: &Portal,
         id: MessageId,
         what: &str,
-    ) -> Result<Opened, Problem> {
+    ) -> Result<ReadableMessage, Problem> {
         let opened = self.open_unrecorded(portal, id)?;
         for domain in &opened.owners {
             self.note(portal, domain, what, history::about(history::READ, id));
@@ -180,7 +155,7 @@ impl Reader {
 
     pub(crate) fn search<'a>(&'a self, portal: &'a Portal) -> Result<ContentSearch<'a>, Problem> {
         portal.count_use(&format!("search of {}", self.person.who))?;
-        for (domain, _) in self.domains() {
+        for (domain, _) in &self.rights {
             let what = "the texts of the inbox, in a search";
             self.note(portal, domain, what, history::trace_event(history::READ));
         }
@@ -190,15 +165,15 @@ impl Reader {
         })
     }
 
-    fn open_unrecorded(&self, portal: &Portal, id: MessageId) -> Result<Opened, Problem> {
+    fn open_unrecorded(&self, portal: &Portal, id: MessageId) -> Result<ReadableMessage, Problem> {
         let view = portal.cluster.view();
-        let rows = self.rows_with_domains(&view, id)?;
-        if self.refusal.is_some() || !rows.iter().any(|(_, row)| row.has_content()) {
+        let rows = self.rows(&view, id)?;
+        if self.refusal.is_some() || !rows.iter().any(MailRow::has_content) {
             return Err(Problem::NotFound);
         }
-        let mut owners = Vec::from_iter(rows.into_iter().map(|(domain, _)| domain.clone()));
+        let mut owners = Vec::from_iter(rows.into_iter().map(|row| row.domain));
         owners.dedup();
-        Ok(Opened {
+        Ok(ReadableMessage {
             owners,
             envelope: query::envelope(&view, id)?.ok_or(Problem::NotFound)?,
             hides_bcc: self.visitor.is_some(),
@@ -238,7 +213,7 @@ impl ContentSearch<'_> {
     }
 }
 
-impl Opened {
+impl ReadableMessage {
     /// Extracts `what` from the message in a decoder process. The request keeps memory for the result and one copy.
     pub(crate) async fn decode<T: Take + 'static>(
         &self,
@@ -285,7 +260,7 @@ impl Opened {
 
 fn not_read(error: impl std::fmt::Display) -> Problem {
     tracing::warn!("a message cannot be shown: {error}");
-    Problem::Unable("this node cannot get the message".to_owned())
+    Problem::Unable("this server cannot get the message".to_owned())
 }
 
 impl From<Unreadable> for Problem {
@@ -295,7 +270,7 @@ impl From<Unreadable> for Problem {
 }
 
 /// A browser's request for a message or a part of it, from a domain's list or from an inbox.
-pub(crate) struct Asked {
+pub(crate) struct MessageRequest {
     reader: Reader,
     id: MessageId,
     /// The number of the requested attachment, from 1.
@@ -308,7 +283,7 @@ pub(crate) struct Asked {
     memory: Reservation,
 }
 
-impl FromRequestParts<Arc<Portal>> for Asked {
+impl FromRequestParts<Arc<Portal>> for MessageRequest {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Response> {
@@ -344,10 +319,10 @@ impl FromRequestParts<Arc<Portal>> for Asked {
     }
 }
 
-impl Asked {
-    fn open(&self, portal: &Portal, what: &str) -> Result<Opened, Problem> {
+impl MessageRequest {
+    fn open(&self, portal: &Portal, what: &str) -> Result<ReadableMessage, Problem> {
         let inside = self.inside.iter().map(|number| number - 1).collect();
-        Ok(Opened {
+        Ok(ReadableMessage {
             inside,
             ..self.reader.open(portal, self.id, what)?
         })

@@ -8,14 +8,16 @@ use axum::response::Response;
 use holdfast_decoder::messages::{File, Show, Shown};
 use holdfast_ledger::{Refusal, query};
 use holdfast_message::{Header, Level, Mailbox, ReplyTo, Sealed, Verdict, verdict};
+use holdfast_operations::mail_search::MailRow;
+use tokio::time::Instant;
 
 use super::invitation::Event;
-use super::{Asked, Opened};
+use super::{HEADERS_TIME_MAX, MessageRequest, ReadableMessage};
+use crate::Portal;
 use crate::customer::mail::{self, Delivery, Line, search_text};
 use crate::inbox::sent::Sent;
-use crate::page::{Frame, Problem, bytes, render, with_parameter};
-use crate::search::rows::Row;
-use crate::{Portal, search};
+use crate::page::{Frame, Problem, render, with_parameter};
+use crate::web::filters;
 
 /// The limit for previews of attached pictures. Each is a separate request, which decodes the message again.
 const PHOTOS_MAX: usize = 12;
@@ -35,7 +37,7 @@ struct Page {
     frame: Frame,
     links: Links,
     /// What the list shows of the message.
-    line: Line,
+    row: MailRow,
     /// The delivery status for an account: the recipients in its domain.
     deliveries: Vec<Delivery>,
     /// For an account: all recipients of a message that its company has sent.
@@ -75,7 +77,7 @@ struct Content {
 
 struct Attached {
     file: File,
-    size: String,
+    bytes: u64,
     download: String,
     /// The URL that shows the attachment, if it is a message.
     page: String,
@@ -83,39 +85,40 @@ struct Attached {
 
 pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
-    asked: Asked,
+    asked: MessageRequest,
     Query(choice): Query<Choice>,
 ) -> Result<Response, Problem> {
     let reader = &asked.reader;
     let now = holdfast_cluster::now();
     let rows = reader.rows(&portal.cluster.view(), asked.id)?;
-    let has_content = rows.iter().any(Row::has_content);
+    let has_content = rows.iter().any(MailRow::has_content);
     let sent = match (&reader.visitor, rows.first()) {
         (Some(visitor), Some(row)) => {
             let view = portal.cluster.view();
-            if !query::marks(&view, &visitor.domain, &visitor.inbox.name)?.is_read(row.seq()) {
-                visitor.mark(&portal, vec![visitor.inbox.name.clone()], row.seq(), false);
+            if !query::marks(&view, &visitor.domain, &visitor.inbox.name)?.is_read(row.seq) {
+                visitor.mark(&portal, vec![visitor.inbox.name.clone()], row.seq, false);
             }
             Sent::of(&view, &portal.copies, visitor, row, now)?
         }
         _ => None,
     };
     let (mut deliveries, mut outgoing) = (Vec::new(), None);
-    if let (Some(account), Some(first)) = (&reader.account, rows.first())
+    if let (Some(account), [(domain, rights)], Some(first)) =
+        (&reader.account, &reader.rights[..], rows.first())
         && asked.inside.is_empty()
     {
         let view = portal.cluster.view();
         for row in &rows {
-            deliveries.extend(Delivery::of(&view, &portal.copies, row, now)?);
+            deliveries.extend(Delivery::read(&view, &portal.copies, row, now)?);
         }
-        let viewer = mail::sent::Viewer::of(&view, &portal.copies, &reader.domain, account)?;
-        outgoing = viewer.at(&view, first.seq(), now)?;
+        let viewer = mail::sent::Viewer::new(rights, &portal.copies, domain, account);
+        outgoing = viewer.at(&view, first.seq, now)?;
     }
-    let rows = search::rows::with_summaries(&portal, rows).await?;
-    let (row, summary) = rows.first().ok_or(Problem::NotFound)?;
-    let line = Line::personal(row, summary);
+    let mut row = rows.into_iter().next().ok_or(Problem::NotFound)?;
+    row.read_summary(&portal.cluster, Instant::now() + HEADERS_TIME_MAX)
+        .await?;
     let (content, remark) = match reader.refusal {
-        _ if !has_content && line.state == holdfast_ledger::State::Delivered => (
+        _ if !has_content && row.state == holdfast_ledger::State::Delivered => (
             None,
             "This message is on your mail server, and no copy is kept here any more.".to_owned(),
         ),
@@ -151,7 +154,7 @@ pub(super) async fn show(
             &search_text(&choice.q),
             sent.as_ref().is_some_and(|it| !it.is_received),
         ),
-        line,
+        row,
         deliveries,
         outgoing,
         sent: sent.filter(|_| !is_attached),
@@ -165,8 +168,18 @@ pub(super) async fn show(
     })
 }
 
+impl Page {
+    fn subject(&self) -> String {
+        match &self.content {
+            Some(content) if content.header.subject.is_empty() => "(no subject)".to_owned(),
+            Some(content) => content.header.subject.clone(),
+            None => self.row.subject(),
+        }
+    }
+}
+
 impl Links {
-    fn of(asked: &Asked, search: &str, is_sent: bool) -> Self {
+    fn of(asked: &MessageRequest, search: &str, is_sent: bool) -> Self {
         let inside = &asked.inside[..];
         let list = |path: &str| asked.frame.link(with_parameter(path, "q", search));
         let own = with_parameter(&asked.link("", inside), "q", search);
@@ -191,7 +204,13 @@ impl Links {
 }
 
 impl Content {
-    fn of(portal: &Portal, asked: &Asked, opened: &Opened, shown: Shown, is_sent: bool) -> Self {
+    fn of(
+        portal: &Portal,
+        asked: &MessageRequest,
+        opened: &ReadableMessage,
+        shown: Shown,
+        is_sent: bool,
+    ) -> Self {
         let visitor = asked.reader.visitor.as_ref();
         let inside = &asked.inside[..];
         let mut text = Vec::new();
@@ -214,7 +233,7 @@ impl Content {
             String::new(),
         ));
         let attached = |(number, file): (usize, File)| Attached {
-            size: bytes(file.octets as u64),
+            bytes: file.octets as u64,
             download: asked.link(&format!("/attachments/{number}"), inside),
             page: asked.link("", &[inside, &[number]].concat()),
             file,

@@ -12,14 +12,14 @@ use holdfast_decoder::Failed;
 use holdfast_decoder::messages::{Preview, Read, Skim};
 use holdfast_mail::{Domain, MessageId};
 use holdfast_net::rate_limit::RateLimit;
+use holdfast_operations::mail_search::MailRow;
 use holdfast_system::spawn;
+use holdfast_system::turns::Turns;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Opened, Reader, not_read};
+use super::{ReadableMessage, Reader, not_read};
 use crate::Portal;
-use crate::customer::mail::Line;
-use crate::inbox::turns::Turns;
 use crate::page::Problem;
 
 /// So much of a message is decoded. A newsletter's text can follow long style sheets.
@@ -62,24 +62,24 @@ struct Cache {
 }
 
 impl Reader {
-    /// A preview for each line of this reader's own list. It is empty if the message has no content, or is not decoded
-    /// in time. The list has checked whose the lines are, so a cached preview needs no read of the ledger.
+    /// A preview for each row of this reader's own list. It is empty if the message has no content, or is not decoded
+    /// in time. The list has checked whose the rows are, so a cached preview needs no read of the ledger.
     pub(crate) async fn previews(
         &self,
         portal: &Arc<Portal>,
         customer: &str,
-        lines: &[&Line],
+        rows: &[&MailRow],
     ) -> Result<Vec<Preview>, Problem> {
         let until = Instant::now() + WAIT_MAX;
-        let mut previews = vec![Preview::default(); lines.len()];
-        for (line, preview) in lines.iter().zip(&mut previews) {
-            if !line.has_content {
+        let mut previews = vec![Preview::default(); rows.len()];
+        for (row, preview) in rows.iter().zip(&mut previews) {
+            if !row.has_content() {
                 continue;
             }
-            if let Some(cached) = portal.previews.cached(line.id) {
+            if let Some(cached) = portal.previews.cached(row.id) {
                 *preview = cached;
             } else if Instant::now() < until {
-                let opened = match self.open_unrecorded(portal, line.id) {
+                let opened = match self.open_unrecorded(portal, row.id) {
                     Err(Problem::NotFound) => continue,
                     opened => opened?,
                 };
@@ -94,7 +94,7 @@ impl Reader {
     }
 
     fn note_previews(&self, portal: &Portal) {
-        for (domain, _) in self.domains() {
+        for (domain, _) in &self.rights {
             let person = &self.person;
             let key = (domain.clone(), person.who.clone(), person.from.clone());
             if RateLimit::within(&portal.previews.recorded, key, RECORDED_EVERY, 1) {
@@ -105,7 +105,7 @@ impl Reader {
     }
 }
 
-async fn make(portal: Arc<Portal>, customer: &str, opened: Opened) -> Option<Preview> {
+async fn make(portal: Arc<Portal>, customer: &str, opened: ReadableMessage) -> Option<Preview> {
     let turn = portal.previews.turns.wait(customer).await;
     let id = opened.envelope.id;
     // A colleague's list may have had the same message.
@@ -133,7 +133,7 @@ async fn make(portal: Arc<Portal>, customer: &str, opened: Opened) -> Option<Pre
     job.await.ok()
 }
 
-async fn skim(portal: &Portal, opened: &Opened) -> Result<Preview, Problem> {
+async fn skim(portal: &Portal, opened: &ReadableMessage) -> Result<Preview, Problem> {
     let body = timeout(OPEN_TIME_MAX, opened.body(portal)).await;
     let mut body = body.map_err(not_read)??;
     let mut beginning = Vec::new();

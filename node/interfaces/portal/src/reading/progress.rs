@@ -12,6 +12,8 @@ pub(crate) struct Recipient {
     pub(crate) is_blind: bool,
     pub(crate) state: State,
     pub(crate) says: String,
+    /// As in [`whereabouts::Says`].
+    pub(crate) cause: String,
     /// What happens next. May be empty.
     pub(crate) next: String,
     /// The last reply of the recipient's server. May be empty.
@@ -54,6 +56,7 @@ impl Recipient {
             is_blind: false,
             state: State::Delivered,
             says: "Delivered.".to_owned(),
+            cause: String::new(),
             next: String::new(),
             answer: String::new(),
         }
@@ -81,6 +84,7 @@ impl Recipient {
         Self {
             state,
             says: says.sentence,
+            cause: says.cause,
             next: says.next,
             answer: if has_answer {
                 to.reply.clone()

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use holdfast_ledger::query;
-use holdfast_mail::address::to_unicode;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::accounts::linked;
 
 use super::flow::{Beginner, Intent};
@@ -17,7 +17,7 @@ use crate::Portal;
 use crate::customer::account::{back, confirm};
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::Frame;
-use crate::web::{Problem, render};
+use crate::web::{Problem, filters, render};
 
 pub(super) const PATH: &str = "/account/sso";
 
@@ -32,10 +32,9 @@ struct Page {
 }
 
 struct Line {
-    domain: String,
-    name: String,
+    domain: Domain,
     issuer: String,
-    linked_since: Option<String>,
+    linked_since: Option<Timestamp>,
 }
 
 pub(super) async fn show(
@@ -48,10 +47,9 @@ pub(super) async fn show(
         if let Some(issuer) = query::issuer(&view, domain)? {
             let link = account.links.iter().find(|link| link.issuer == issuer.id);
             lines.push(Line {
-                domain: domain.to_string(),
-                name: to_unicode(domain.as_str()).into_owned(),
+                domain: domain.clone(),
                 issuer: issuer.url,
-                linked_since: link.map(|link| link.since.minute()),
+                linked_since: link.map(|link| link.since),
             });
         }
     }

@@ -2,6 +2,8 @@
 //!
 //! A file with a template imports this module as `filters`.
 
+#![expect(unreachable_pub, reason = "`filter_fn` generates public methods")]
+
 use std::fmt::Write as _;
 use std::time::Duration;
 

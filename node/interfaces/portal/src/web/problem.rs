@@ -30,7 +30,7 @@ pub(crate) enum Problem {
 impl From<KvError> for Problem {
     fn from(error: KvError) -> Self {
         tracing::error!("{error}");
-        Self::Unable("this node cannot read its state".to_owned())
+        Self::Unable("this server cannot read its state".to_owned())
     }
 }
 
@@ -62,7 +62,7 @@ impl From<Failed> for Problem {
 impl From<NotSignedIn> for Problem {
     fn from(error: NotSignedIn) -> Self {
         match error {
-            NotSignedIn::Unable(why) => Self::Unable(why),
+            NotSignedIn::Unable(why) => Self::unavailable(why),
             NotSignedIn::TooOften => Self::TooOften,
             // The session is valid. The form also asks for the current password and code.
             NotSignedIn::Wrong => Self::Wrong(
@@ -89,7 +89,7 @@ impl From<Error> for Problem {
                 _,
             ) => Self::Wrong(text_for_customers(&error)),
             (Kind::Unavailable | Kind::InDoubt | Kind::Unfinished | Kind::Broken, _) => {
-                Self::Unable(error.why)
+                Self::Unable(error.for_customers().to_owned())
             }
             (Kind::Unreadable, _) => KvError(error.why).into(),
         }
@@ -103,14 +103,13 @@ fn text_for_customers(error: &Error) -> String {
         }
         (Some(Fix::Advice(fix)), _) => fix,
         (Some(Fix::AllowPrivate), _) => "only your provider can allow that",
-        (_, Some(Refusal::NotFinalized)) => "your provider has to finish an upgrade first",
         (_, Some(Refusal::AccountLocked)) => "wait, or ask your provider to unlock it",
         (_, Some(Refusal::TooManyRecipients)) => {
             "accept mail for all recipients instead, or have your server asked"
         }
-        _ => return error.brief().to_owned(),
+        _ => return error.for_customers().to_owned(),
     };
-    format!("{}; {fix}", error.brief())
+    format!("{}; {fix}", error.for_customers())
 }
 
 /// Plain text. A site finds the problem in the response's extensions, and shows it in its own frame instead.
@@ -129,6 +128,13 @@ impl Problem {
 
     pub(super) fn busy() -> Self {
         Self::Unable("many large requests are being answered at the moment".to_owned())
+    }
+
+    /// For a reason in the operators' words. Only the log has it.
+    pub(crate) fn unavailable(why: impl std::fmt::Display) -> Self {
+        Error::unavailable(why.to_string())
+            .with(Fix::TryAgain)
+            .into()
     }
 
     pub(crate) fn unable(error: impl std::fmt::Display) -> Self {
@@ -185,10 +191,9 @@ pub(crate) fn render(template: &impl Template) -> Result<Response, Problem> {
     Ok(Html(html(template)?).into_response())
 }
 
-/// A page or a part of one, with its times marked for the reader's clock.
+/// A page, or a part of one.
 pub(crate) fn html(template: &impl Template) -> Result<String, Problem> {
-    let text = template.render().map_err(Problem::unable)?;
-    Ok(super::time::mark_times(text, holdfast_cluster::now()))
+    template.render().map_err(Problem::unable)
 }
 
 #[cfg(test)]

@@ -160,18 +160,18 @@ impl Demand {
     #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
-            Self::SenderPolicy => "checks SPF or DMARC for mail that this cluster forwards",
-            Self::Reputation => "uses a blocklist that has an address of this cluster",
-            Self::HostName => "does not accept the host name of a node",
-            Self::Connector => "takes mail from this cluster only through a connector",
+            Self::SenderPolicy => "checks SPF or DMARC for mail that this service forwards",
+            Self::Reputation => "uses a blocklist that has an address of this service",
+            Self::HostName => "does not accept the host name of a backup server",
+            Self::Connector => "takes mail from this service only through a connector",
             Self::OwnDomain => "does not know the domain as its own",
             Self::Login => "asks for a login",
-            Self::AnySender => "lets the cluster's login send only in its own name",
+            Self::AnySender => "lets our servers' login send only in its own name",
             Self::OwnSender => {
                 "wants a login for mail from its own domain, which people have written here"
             }
             Self::Tls => "takes mail only under TLS, which fails",
-            Self::Unclear => "seems to refuse mail because this cluster forwards it",
+            Self::Unclear => "seems to refuse mail because this service forwards it",
         }
     }
 
@@ -179,24 +179,18 @@ impl Demand {
     #[must_use]
     pub fn fix(self) -> &'static str {
         match self {
-            Self::SenderPolicy => "exempt the cluster's addresses from SPF and DMARC there",
-            Self::Reputation => "exempt the cluster's addresses from blocklists there",
+            Self::SenderPolicy => "exempt our servers' addresses from SPF and DMARC there",
+            Self::Reputation => "exempt our servers' addresses from blocklists there",
             Self::HostName => {
-                "exempt the cluster's addresses there, and see that the DNS has a name for each"
+                "exempt our servers' addresses there, and see that the DNS has a name for each"
             }
-            Self::Connector => "add an inbound connector there that names the cluster's addresses",
+            Self::Connector => "add an inbound connector there that names our servers' addresses",
             Self::OwnDomain => "add the domain there, or set its right primary here",
-            Self::Login => {
-                "exempt the cluster's addresses there, or set a login with `domain route`"
-            }
-            Self::AnySender => {
-                "let the login send in every name there, or remove the login with `domain route`"
-            }
-            Self::OwnSender => {
-                "let the cluster's addresses send in the domain's name there, as `domain setup` shows"
-            }
+            Self::Login => "exempt our servers' addresses there, or set a login",
+            Self::AnySender => "let the login send in every name there, or remove the login",
+            Self::OwnSender => "let our servers' addresses send in the domain's name there",
             Self::Tls => "check the certificate and the TLS settings there",
-            Self::Unclear => "trust the cluster's addresses there, as `domain setup` shows",
+            Self::Unclear => "trust our servers' addresses there",
         }
     }
 }

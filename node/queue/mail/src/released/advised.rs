@@ -17,5 +17,4 @@ pub fn advised(text: &str) -> Advised {
 pub fn for_operators(fix: &str, domain: &Domain) -> String {
     let name = domain.to_unicode();
     fix.replace("`domain dns`", &format!("`holdfast domain dns {name}`"))
-        .replace("`domain setup`", &format!("`holdfast domain setup {name}`"))
 }

@@ -11,4 +11,4 @@ mod wording;
 
 pub use advised::*;
 pub use reasons::{down_reason, finding_about, is_record_of};
-pub use wording::{fix_on_dns_page, for_customers, without_error_numbers};
+pub use wording::{finding_for_customers, fix_on_dns_page, without_error_numbers};

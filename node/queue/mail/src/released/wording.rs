@@ -1,10 +1,10 @@
-//! Rewords texts for customers. Stored reasons and the findings of other nodes exist only in the operators' words.
-//! The results are only displayed: no decision depends on them.
+//! Rewords the findings of a DNS check for customers. Since 0.3.0, a zone's row stores them and nodes send them as
+//! sentences in the operators' words, with no type. All other texts are worded where they are made.
 
 /// The fix of a finding, for the page that shows the DNS records below it.
 #[must_use]
 pub fn fix_on_dns_page(fix: &str) -> String {
-    for_customers(&fix.replace("the lines of `domain dns`", "the records below"))
+    finding_for_customers(&fix.replace("the lines of `domain dns`", "the records below"))
 }
 
 /// Removes each `(os error 111)`. The words before it say the same.
@@ -19,25 +19,14 @@ pub fn without_error_numbers(text: &str) -> String {
     plain
 }
 
-/// A sentence that was written for operators, in the words that customers know. Names of hosts stay as they are.
+/// A stored or received finding, in the words that customers know. Never for a text that quotes a server.
 #[must_use]
-pub fn for_customers(text: &str) -> String {
-    const PHRASES: [(&str, &str); 15] = [
+pub fn finding_for_customers(text: &str) -> String {
+    const PHRASES: [(&str, &str); 4] = [
         ("the lines of `domain dns`", "the records on the page DNS"),
         ("`domain dns`", "the page DNS"),
-        ("`domain setup`", "the page Your server"),
-        ("with `domain route`", "through your provider"),
-        ("no quorum of the nodes", "too few of our servers"),
-        ("a quorum of the nodes", "most of our servers"),
-        ("no quorum", "too few of our servers"),
-        ("a quorum", "most of our servers"),
         ("one of our nodes", "one of our servers"),
-        ("the nodes", "our servers"),
-        ("The nodes", "Our servers"),
-        ("the cluster's", "our servers'"),
         ("this cluster", "this service"),
-        ("the cluster", "this service"),
-        ("The cluster", "This service"),
     ];
     let text = PHRASES
         .iter()
@@ -59,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn customers_read_no_node_no_quorum_and_no_number_of_an_error() {
+    fn customers_read_no_node_and_no_number_of_an_error() {
         for (theirs, ours) in [
             (
                 "no connection to node.example: refused (os error 111); mail is kept",
@@ -75,7 +64,7 @@ mod tests {
                 "include:nodes.ours.example is missing",
             ),
         ] {
-            assert_eq!(for_customers(theirs), ours);
+            assert_eq!(finding_for_customers(theirs), ours);
         }
     }
 }

@@ -70,7 +70,7 @@ impl Departure {
                     let people = addresses.counts(view, domain)?.waiting;
                     if people > 0 {
                         let problem = Kind::AddressesWait { people };
-                        says.extend([problem.what(now), problem.fix(domain, audience)]);
+                        says.extend([problem.what(now).to_string(), problem.fix(domain, audience)]);
                     }
                     paragraphs.push(says.join(" "));
                 }

@@ -100,7 +100,7 @@ pub async fn remove_as_operator(
 ) -> Result<(), Error> {
     if !cluster.read_barrier().await {
         return Err(
-            Error::unavailable("this node cannot confirm that its state is current").unchanged(),
+            Error::unavailable("this server cannot confirm that its state is current").unchanged(),
         );
     }
     let issuer = query::issuer(&cluster.view(), domain)?;

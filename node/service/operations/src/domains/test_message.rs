@@ -23,7 +23,7 @@ use holdfast_system::spawn;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::audit::{commit, deadline};
-use crate::mail_search::{self, Listed, State};
+use crate::mail_search::{MailRow, Search, State};
 use crate::provider::brand::Branding;
 use crate::{Error, Person};
 
@@ -85,7 +85,7 @@ pub fn send<'a>(
         let to = recipient(&cluster.view(), record, mailbox)?;
         if !cluster.has_quorum() {
             return Err(Error::unavailable(
-                "the cluster accepts no mail now: no quorum of its nodes answers",
+                "no mail is accepted now: too few of our servers answer",
             ));
         }
         let mut tested = send_one(cluster, record, &to, Writer::External).await?;
@@ -131,7 +131,7 @@ async fn send_one(
     let id = draft.id();
     let at = cluster.time();
     let written = draft.write(Bytes::from(text(&branding, &host, &to, writer, id, at)));
-    written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
+    written.map_err(|error| Error::from(NotAccepted::NotStored(error)))?;
     // The commit has its own task, so that it finishes even if the request is cancelled.
     let commit = draft.commit(Sender::default(), move |body| {
         envelope(&host, to, writer, body, at)
@@ -167,9 +167,15 @@ async fn remove(
 fn accepted(outcome: acceptor::Outcome) -> Result<(), Error> {
     match outcome {
         acceptor::Outcome::Accepted(_) => Ok(()),
-        acceptor::Outcome::Refused(why) => Err(Error::conflict(format!(
-            "the cluster did not accept the message: {why}"
-        ))),
+        acceptor::Outcome::Refused(why) => {
+            let error = Error::conflict(format!("the cluster did not accept the message: {why}"));
+            let why = Error::from(why);
+            let brief = Some(format!(
+                "the message was not accepted: {}",
+                why.for_customers()
+            ));
+            Err(Error { brief, ..error })
+        }
         acceptor::Outcome::Unknown(why) => Err(Error::in_doubt(format!(
             "it is not known whether the message was accepted: {why}"
         ))),
@@ -273,14 +279,19 @@ async fn wait(
     loop {
         let view = cluster.view();
         let is_done = query::marked_at(&view, id)?.is_some();
-        let place = mail_search::places(&view, id)?.into_iter().next();
+        let place = Search::open_for_operator()
+            .message_rows(&view, id)?
+            .into_iter()
+            .next();
+        let entry = place.as_ref().and_then(MailRow::queue_entry);
         let is_done = is_done || place.is_none() && !query::finished_message(&view, id)?.is_empty();
         // Mail that was written in the domain's own name stays queued after a 5xx reply.
         let is_kept =
-            |mail: &Listed| writer == Writer::Internal && mail.row.last_reply.starts_with('5');
-        let is_refused = place
-            .as_ref()
-            .is_some_and(|(_, mail)| mail.state == State::Refused || is_kept(mail));
+            writer == Writer::Internal && entry.is_some_and(|it| it.last_reply.starts_with('5'));
+        let is_refused = is_kept
+            || place
+                .as_ref()
+                .is_some_and(|row| row.state == State::Refused);
         let down = query::reach(&view, &record.name)?.and_then(|reach| reach.down);
         let wait_max = match down {
             Some(_) => DOWN_TIME_MAX,
@@ -290,7 +301,7 @@ async fn wait(
             sleep(POLL_EVERY).await;
             continue;
         }
-        let answered = is_done || place.is_some_and(|(_, mail)| mail.row.attempts > 0);
+        let answered = is_done || entry.is_some_and(|it| it.attempts > 0);
         let answer = if answered {
             last_answer(cluster, id).await
         } else {

@@ -115,7 +115,7 @@ async fn mail_in_parts(
             Err(error) if at == 0 => return Err(error),
             Err(error) => {
                 for (name, _) in &allowed[at * NEW_KEYS_MAX..] {
-                    mailed.leave_out(name, error.brief());
+                    mailed.leave_out(name, error.for_customers());
                 }
                 break;
             }
@@ -123,7 +123,7 @@ async fn mail_in_parts(
         for ((name, _), result) in part.iter().zip(results) {
             match result {
                 Ok(()) => mailed.sent += 1,
-                Err(error) => mailed.leave_out(name, error.brief()),
+                Err(error) => mailed.leave_out(name, error.for_customers()),
             }
         }
     }

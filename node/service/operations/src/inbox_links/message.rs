@@ -106,7 +106,7 @@ impl Mailer<'_> {
         );
         let body = branding.body(text.subject, &text.paragraphs);
         let written = draft.write(Bytes::from([header.into_bytes(), body].concat()));
-        written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
+        written.map_err(|error| Error::from(NotAccepted::NotStored(error)))?;
         let is_international = !to.as_str().is_ascii();
         let account = Some(self.account.to_owned());
         let envelope = move |body| Envelope {
@@ -122,7 +122,7 @@ impl Mailer<'_> {
         };
         match draft.commit(Sender::default(), envelope).await {
             Outcome::Accepted(_) => Ok(()),
-            Outcome::Refused(why) => Err(Error::unavailable(why)),
+            Outcome::Refused(why) => Err(why.into()),
             Outcome::Unknown(why) => Err(Error::in_doubt(why)),
         }
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `code.rs` | the secret in a link |
 //! | `company.rs` | a sign-in at the company's issuer, in place of a link |
+//! | `handout.rs` | links that an account or a program hands out, and their end |
 //! | `mailing.rs` | links by mail, from an administrator or on a person's request |
 //! | `automatic.rs` | mail at the beginning and the end of an outage, without an administrator |
 //! | `message.rs` | the words of all these mails, and their submission |
@@ -11,6 +12,7 @@
 mod automatic;
 pub mod code;
 pub mod company;
+pub mod handout;
 mod mailing;
 mod message;
 

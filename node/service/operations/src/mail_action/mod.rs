@@ -1,8 +1,10 @@
-//! Actions on mail, such as hold, bounce or redeliver. The command line, the portal and the API all call [`run`].
+//! Actions on mail, such as hold, bounce or redeliver. The command line calls [`run`], and portal and API call it
+//! through `by_customer.rs`.
 //!
 //! An action changes the rows that a list shows for the same selection, and no others: a message that is refused for
 //! one recipient may be queued for another. `plan.rs` decides which commands that takes.
 
+pub mod by_customer;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -12,7 +14,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Command, Disposal, Refusal, Reply, State, level};
 use holdfast_mail::{Domain, MessageId};
 
-use crate::mail_search::Wanted;
+use crate::mail_search::MailFilter;
 use crate::{Error, Person, is_no_rehearsal};
 use plan::{Piece, Plan};
 
@@ -32,12 +34,12 @@ pub enum Selection {
     /// An id that the cluster does not have changes nothing.
     Ids(Vec<MessageId>),
     /// The search's own states are replaced by [`Action::states`].
-    Search(Wanted),
+    Search(MailFilter),
 }
 
 /// Numbers of messages. A message counts in each of its domains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Done {
+pub struct ActionResult {
     pub messages: u64,
     pub bytes: u64,
     /// Messages that were not redelivered, because their content is gone.
@@ -71,15 +73,15 @@ pub fn run<'a>(
     action: &'a Action,
     only: Option<&'a Domain>,
     mut selection: Selection,
-) -> BoxFuture<'a, Result<Done, Error>> {
+) -> BoxFuture<'a, Result<ActionResult, Error>> {
     Box::pin(async move {
-        if let Selection::Search(wanted) = &mut selection {
+        if let Selection::Search(filter) = &mut selection {
             // New mail is left out, because it could keep the search going.
-            wanted.received_before = wanted.received_before.or(Some(cluster.ledger_now()));
+            filter.received_before = filter.received_before.or(Some(cluster.ledger_now()));
         }
         let has_fates = cluster.level() >= level::FATES;
         let mut plan = Plan::new(action, only, selection, has_fates)?;
-        let mut done = Done::default();
+        let mut done = ActionResult::default();
         // A retired domain is reported at the end, so that the mail of the other domains is still redelivered.
         let mut retired = None;
         // Each page has its own view. Mail of earlier pages does not come again.
@@ -118,7 +120,7 @@ pub async fn deliver(cluster: &Cluster, person: &Person, domain: Domain) -> Resu
     }
 }
 
-fn not_redelivered(retired: &Domain, done: Done) -> Error {
+fn not_redelivered(retired: &Domain, done: ActionResult) -> Error {
     let mut why =
         format!("the cancellation of {retired} has ended, so its mail is kept but not redelivered");
     if done.messages > 0 {

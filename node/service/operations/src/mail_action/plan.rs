@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_ledger::{DISPOSE_MAX, Disposal, Ended, KvError, KvRead, Metered, Silence, State};
 use holdfast_mail::{Domain, MessageId};
 
-use super::{Action, Done, Error, Selection};
-use crate::mail_search::{self, Found, Walk, Wanted, finished};
+use super::{Action, ActionResult, Error, Selection};
+use crate::mail_search::{MailFilter, MailRow, Rights, Search, Walk, list_owner};
 
 pub(super) struct Plan {
     how: Disposal,
@@ -41,18 +41,6 @@ pub(super) struct Scope {
     pub(super) queued: bool,
 }
 
-/// The recipients of a message that have the same domain and state: one line of a list.
-struct Row {
-    domain: Domain,
-    id: MessageId,
-    state: State,
-    len: u64,
-    has_content: bool,
-    /// The mail has expired, and no person has dismissed that yet.
-    is_unseen: bool,
-    may_be_forged: bool,
-}
-
 impl Plan {
     pub(super) fn new(
         action: &Action,
@@ -79,9 +67,10 @@ impl Plan {
                 left: ids.into_iter().collect(),
                 only,
             },
-            Selection::Search(wanted) => {
+            Selection::Search(filter) => {
                 let states = states.clone();
-                Source::Search(Box::new(Walk::new(Wanted { states, ..wanted }, only)))
+                let search = Search::new(Rights::operator(), MailFilter { states, ..filter });
+                Source::Search(Box::new(Walk::new(search, only)))
             }
         };
         Ok(Self {
@@ -96,21 +85,22 @@ impl Plan {
     pub(super) fn next(
         &mut self,
         view: &dyn KvRead,
-        left_out: &mut Done,
+        left_out: &mut ActionResult,
     ) -> Result<Option<Vec<Piece>>, KvError> {
         let Some(rows) = self.selected(view)? else {
             return Ok(None);
         };
         let is_search = matches!(self.source, Source::Search(_));
-        let mut pieces: BTreeMap<(Domain, Scope), Vec<&Row>> = BTreeMap::new();
+        let mut pieces: BTreeMap<(Domain, Scope), Vec<&MailRow>> = BTreeMap::new();
         for shown in rows.chunk_by(|a, b| (a.id, &a.domain) == (b.id, &b.domain)) {
             let message = &shown[0];
             match self.how {
-                Disposal::Redeliver if !message.has_content => left_out.without_content += 1,
-                Disposal::Dismiss if !shown.iter().any(|row| row.is_unseen) => {}
+                Disposal::Redeliver if !message.has_content() => left_out.without_content += 1,
+                Disposal::Dismiss
+                    if !shown.iter().flat_map(MailRow::fates).any(Ended::is_unseen) => {}
                 // Notifications to forged senders get the nodes on blocklists. They are sent only for messages that a
                 // person names.
-                Disposal::Bounce if is_search && shown.iter().any(|row| row.may_be_forged) => {
+                Disposal::Bounce if is_search && shown.iter().any(may_be_forged) => {
                     left_out.forged += 1;
                 }
                 _ => match self.scope(view, shown)? {
@@ -122,27 +112,24 @@ impl Plan {
                 },
             }
         }
-        let piece = |((domain, scope), rows): (_, Vec<&Row>)| Piece {
+        let piece = |((domain, scope), rows): (_, Vec<&MailRow>)| Piece {
             domain,
             scope,
             messages: rows.iter().map(|row| row.id).collect(),
-            bytes: rows.iter().map(|row| row.len).sum(),
+            bytes: rows.iter().map(|row| row.bytes).sum(),
         };
         Ok(Some(pieces.into_iter().map(piece).collect()))
     }
 
     /// The selected rows of at most [`DISPOSE_MAX`] messages. Those of one message and domain are adjacent.
-    fn selected(&mut self, view: &dyn KvRead) -> Result<Option<Vec<Row>>, KvError> {
+    fn selected(&mut self, view: &dyn KvRead) -> Result<Option<Vec<MailRow>>, KvError> {
         let (left, only) = match &mut self.source {
-            Source::Search(walk) => {
-                let page = walk.next(view, DISPOSE_MAX)?;
-                return Ok(page.map(|page| page.into_iter().filter_map(Row::of).collect()));
-            }
+            Source::Search(walk) => return walk.next(view, DISPOSE_MAX),
             Source::Ids { left, .. } if left.is_empty() => return Ok(None),
             Source::Ids { left, only } => (left, only),
         };
         let only = match only {
-            Some(only) if self.how.is_for_finished_mail() => Some(finished::owner(view, only)?),
+            Some(only) if self.how.is_for_finished_mail() => Some(list_owner(view, only)?),
             only => only.clone(),
         };
         let batch = Metered::new(view);
@@ -161,7 +148,7 @@ impl Plan {
 
     /// The scope that changes the shown rows of one message and no others. `None`: this feature level has no such
     /// scope.
-    fn scope(&self, view: &dyn KvRead, shown: &[Row]) -> Result<Option<Scope>, KvError> {
+    fn scope(&self, view: &dyn KvRead, shown: &[MailRow]) -> Result<Option<Scope>, KvError> {
         let all = rows_of(view, self.how, shown[0].id)?.into_iter();
         let hidden: Vec<State> = all
             .filter(|row| row.domain == shown[0].domain)
@@ -191,44 +178,19 @@ impl Plan {
 }
 
 /// The open rows of a message in all domains, or the finished ones if `how` is for finished mail.
-fn rows_of(view: &dyn KvRead, how: Disposal, id: MessageId) -> Result<Vec<Row>, KvError> {
-    let found: Vec<Found> = if how.is_for_finished_mail() {
-        let places = finished::places(view, id)?.into_iter();
-        (places.map(|(domain, mail)| Found::Finished { domain, mail })).collect()
+fn rows_of(view: &dyn KvRead, how: Disposal, id: MessageId) -> Result<Vec<MailRow>, KvError> {
+    let states = if how.is_for_finished_mail() {
+        State::FINISHED
     } else {
-        let places = mail_search::places(view, id)?.into_iter();
-        (places.map(|(domain, mail)| Found::Mail { domain, mail })).collect()
+        State::OPEN
     };
-    Ok(found.into_iter().filter_map(Row::of).collect())
+    Search::new(Rights::operator(), MailFilter::in_states(states)).message_rows(view, id)
 }
 
-impl Row {
-    fn of(found: Found) -> Option<Self> {
-        match found {
-            Found::Mail { domain, mail } => Some(Self {
-                domain,
-                id: mail.row.message,
-                state: mail.state,
-                len: mail.envelope.body.len,
-                has_content: true,
-                is_unseen: false,
-                // Deleted mail is mostly spam.
-                may_be_forged: mail.state == State::Deleted
-                    || (mail.unnotified.iter())
-                        .any(|(_, why)| matches!(why, Silence::Forged | Silence::Spam)),
-            }),
-            Found::Finished { domain, mail } => Some(Self {
-                domain,
-                id: mail.mail.message,
-                state: mail.state,
-                len: mail.mail.len,
-                has_content: mail.mail.has_content(),
-                is_unseen: mail.mail.recipients.iter().any(Ended::is_unseen),
-                may_be_forged: false,
-            }),
-            Found::Notification { .. } => None,
-        }
-    }
+fn may_be_forged(row: &MailRow) -> bool {
+    let is_suspect = |(_, why)| matches!(why, Silence::Forged | Silence::Spam);
+    // Deleted mail is mostly spam.
+    row.state == State::Deleted || row.unnotified().any(is_suspect)
 }
 
 fn wrong_state(state: State) -> Error {

@@ -8,7 +8,7 @@ use holdfast_mail::{
 
 use super::*;
 use crate::domains::state::{DomainState, backlog};
-use crate::mail_search::{Found, Walk, finished};
+use crate::mail_search::{Rights, Search, Stage, Walk, domains_with_missed_mail};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -33,7 +33,7 @@ fn action(how: Disposal, states: &[State]) -> Action {
 }
 
 fn all() -> Selection {
-    Selection::Search(Wanted::default())
+    Selection::Search(MailFilter::default())
 }
 
 fn ids(ids: &[MessageId]) -> Selection {
@@ -148,11 +148,11 @@ impl World {
     }
 
     /// As `run`, without a cluster.
-    fn run(&mut self, action: &Action, only: Option<&str>, selection: Selection) -> Done {
+    fn run(&mut self, action: &Action, only: Option<&str>, selection: Selection) -> ActionResult {
         let level = query::level(&self.kv).unwrap();
         let only = only.map(domain);
         let mut plan = Plan::new(action, only.as_ref(), selection, level >= level::FATES).unwrap();
-        let mut done = Done::default();
+        let mut done = ActionResult::default();
         while let Some(pieces) = plan.next(&self.kv, &mut done).unwrap() {
             for piece in pieces {
                 let planned = piece.messages.len() as u64;
@@ -169,20 +169,17 @@ impl World {
     }
 
     /// The rows of a list, as `state: recipients`.
-    fn list(&self, only: Option<&str>, wanted: Wanted) -> Vec<String> {
-        let mut walk = Walk::new(wanted, only.map(domain));
+    fn list(&self, only: Option<&str>, filter: MailFilter) -> Vec<String> {
+        let mut walk = Walk::new(Search::new(Rights::operator(), filter), only.map(domain));
         let mut rows = Vec::new();
         while let Some(page) = walk.next(&self.kv, 7).unwrap() {
-            rows.extend(page.into_iter().map(|found| {
-                let (state, to): (State, Vec<String>) = match found {
-                    Found::Mail { mail, .. } => (mail.state, mail.recipients().collect()),
-                    Found::Finished { mail, .. } => {
-                        let to = mail.mail.recipients.into_iter();
-                        (mail.state, to.map(|to| to.address).collect())
-                    }
-                    Found::Notification { .. } => return "notification".to_owned(),
-                };
-                format!("{}: {}", state.word(), to.join(" "))
+            rows.extend(page.iter().map(|row| match row.stage {
+                Stage::Notification(_) => "notification".to_owned(),
+                _ => format!(
+                    "{}: {}",
+                    row.state.word(),
+                    Vec::from_iter(row.addresses()).join(" ")
+                ),
             }));
         }
         rows
@@ -200,22 +197,22 @@ impl World {
     }
 }
 
-fn in_states(states: &[State]) -> Wanted {
-    Wanted {
+fn in_states(states: &[State]) -> MailFilter {
+    MailFilter {
         states: states.to_vec(),
-        ..Wanted::default()
+        ..MailFilter::default()
     }
 }
 
 #[test]
 fn an_action_spares_the_recipients_that_the_same_list_does_not_show() {
-    let by_reply = Wanted {
+    let by_reply = MailFilter {
         reply: "user unknown".to_owned(),
-        ..Wanted::default()
+        ..MailFilter::default()
     };
-    let by_address = Wanted {
+    let by_address = MailFilter {
         to: "former@".to_owned(),
-        ..Wanted::default()
+        ..MailFilter::default()
     };
     for way in 0..4 {
         let mut world = World::at(level::NEWEST);
@@ -264,14 +261,14 @@ fn released_lists_and_actions_do_not_touch_finished_mail() {
     let mut world = World::at(level::NEWEST);
     let id = world.receive(Proof::Proven, &["joe@example.org"]);
     world.run(&action(Disposal::Discard, &State::OPEN), None, all());
-    assert!(world.list(None, Wanted::default()).is_empty());
+    assert!(world.list(None, MailFilter::default()).is_empty());
     for word in [
         "requeue", "discard", "bounce", "hold", "release", "delete", "undelete",
     ] {
         let how = named(word).unwrap();
         for selection in [all(), ids(&[id])] {
             let done = world.run(&action(how, how.states()), None, selection);
-            assert_eq!(done, Done::default(), "{word}");
+            assert_eq!(done, ActionResult::default(), "{word}");
         }
         let plan = Plan::new(&action(how, &[State::Discarded]), None, all(), true);
         let why = "this action is not for mail that is discarded";
@@ -328,9 +325,9 @@ fn delivered_mail_comes_again_only_on_request_and_from_the_given_time_on() {
     let early = world.receive(Proof::Proven, &["early@example.org"]);
     world.answer(early, 0, Verdict::Delivered, "250 Ok");
     world.now.0 += HOUR_MS;
-    let since = Selection::Search(Wanted {
+    let since = Selection::Search(MailFilter {
         ended_after: Some(world.now),
-        ..Wanted::default()
+        ..MailFilter::default()
     });
     world.answer(late, 0, Verdict::Delivered, "250 Ok");
     let done = world.run(&action(Disposal::Redeliver, &[]), None, all());
@@ -342,8 +339,13 @@ fn delivered_mail_comes_again_only_on_request_and_from_the_given_time_on() {
     );
     let rows = ["queued: late@example.org", "delivered: early@example.org"];
     assert_eq!(world.rows(), rows);
-    let places = crate::mail_search::places(&world.kv, late).unwrap();
-    assert_eq!(places[0].1.unnotified[0].1, Silence::DeliveredBefore);
+    let rows = Search::open_for_operator()
+        .message_rows(&world.kv, late)
+        .unwrap();
+    assert_eq!(
+        rows[0].recipients[0].silence,
+        Some(Silence::DeliveredBefore)
+    );
 }
 
 #[test]
@@ -356,11 +358,10 @@ fn mail_of_a_forged_sender_is_announced_as_untold_and_then_missed_until_it_is_di
     let forged = world.receive(Proof::Forged, &["joe@example.org"]);
     let unknown = world.receive(Proof::Unknown, &["ann@example.org"]);
     let unnotified = |id| {
-        crate::mail_search::places(&world.kv, id)
-            .unwrap()
-            .remove(0)
-            .1
-            .unnotified
+        let rows = Search::open_for_operator()
+            .message_rows(&world.kv, id)
+            .unwrap();
+        Vec::from_iter(rows[0].unnotified().map(|(to, why)| (to.to_owned(), why)))
     };
     let joe = ("joe@example.org".to_owned(), Silence::Forged);
     assert_eq!(
@@ -375,8 +376,8 @@ fn mail_of_a_forged_sender_is_announced_as_untold_and_then_missed_until_it_is_di
     );
 
     world.expire(&[forged, unknown]);
-    assert!(world.list(None, Wanted::default()).is_empty());
-    let missed = |world: &World| finished::missed(&world.kv, 20).unwrap();
+    assert!(world.list(None, MailFilter::default()).is_empty());
+    let missed = |world: &World| domains_with_missed_mail(&world.kv, 20).unwrap();
     assert_eq!(missed(&world), [(domain("example.org"), 1)]);
     let done = world.run(&action(Disposal::Redeliver, &[]), None, all());
     assert_eq!((done.messages, done.without_content), (0, 2));

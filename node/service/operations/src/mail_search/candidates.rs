@@ -1,7 +1,7 @@
 //! Narrows a search of much open mail down to a few positions.
 //!
 //! The queues are sorted by domain, and the envelopes by time. So a walk through the queues looks up each envelope
-//! alone, which costs ten times as much as reading it in a scan of all envelopes. A search therefore begins with such a
+//! alone, which costs much more than reading it in a scan of all envelopes. A search therefore begins with such a
 //! scan. If many envelopes fit, the scan is given up, because the walk then fills its pages soon.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use holdfast_ledger::query::{self, EnvelopeHead};
 use holdfast_ledger::{KvError, KvRead, Metered, Seq};
 use holdfast_mail::{Domain, MessageId};
 
-use super::{LOOKED_AT_MAX, Page, State, Wanted, at};
+use super::{LOOKED_AT_MAX, MailFilter, MailPage, Search, State};
 
 /// The scan is given up after so many envelopes that fit.
 const FITTING_MAX: usize = 1000;
@@ -41,10 +41,10 @@ pub(super) struct Candidates(BTreeSet<(Domain, Seq)>);
 impl Scan {
     pub(super) fn pays(
         view: &dyn KvRead,
-        wanted: &Wanted,
+        filter: &MailFilter,
         only: Option<&Domain>,
     ) -> Result<bool, KvError> {
-        if !wanted.has_envelope_condition() {
+        if !filter.has_envelope_condition() {
             return Ok(false);
         }
         let open = query::total(view)?.messages;
@@ -58,12 +58,12 @@ impl Scan {
     pub(super) fn step(
         mut self,
         view: &dyn KvRead,
-        wanted: &Wanted,
+        filter: &MailFilter,
         only: Option<&Domain>,
     ) -> Result<(Progress, u64), KvError> {
         let (heads, next) = query::envelope_heads(view, self.after, LOOKED_AT_MAX)?;
         self.looked_at += heads.len() as u64;
-        for head in heads.iter().filter(|head| fits(wanted, head)) {
+        for head in heads.iter().filter(|head| fits(filter, head)) {
             self.fitting += 1;
             if self.fitting > FITTING_MAX {
                 return Ok((Progress::GivenUp, 0));
@@ -84,13 +84,9 @@ impl Scan {
     }
 }
 
-fn fits(wanted: &Wanted, head: &EnvelopeHead) -> bool {
-    wanted.fits_envelope(
-        &head.reverse_path,
-        head.received_at,
-        head.len,
-        &head.recipients,
-    )
+fn fits(filter: &MailFilter, head: &EnvelopeHead) -> bool {
+    let recipients = head.recipients.iter().map(String::as_str);
+    filter.fits_envelope(&head.reverse_path, head.received_at, head.len, recipients)
 }
 
 impl Candidates {
@@ -100,36 +96,28 @@ impl Candidates {
         next.map(|(domain, _)| domain.clone())
     }
 
-    /// Does what [`super::page`] does, and reads only the candidates.
+    /// Does what [`Search::oldest`] does for open mail, and reads only the candidates.
     pub(super) fn page(
         &self,
         view: &dyn KvRead,
         domain: &Domain,
-        wanted: &Wanted,
+        search: &Search,
         mut after: Option<Seq>,
         limit: usize,
-    ) -> Result<Page, KvError> {
-        let states = match &wanted.states[..] {
-            [] => &State::OPEN,
-            states => states,
-        };
+    ) -> Result<MailPage, KvError> {
         let position = |seq| (domain.clone(), seq);
         let start = after.map_or(Included(position(Seq(0))), |it| Excluded(position(it)));
-        let mut found = Page::default();
+        let mut page = MailPage::default();
         let batch = Metered::new(view);
         for (_, seq) in self.0.range((start, Included(position(Seq(u64::MAX))))) {
-            if found.mail.len() >= limit || batch.is_full() {
-                found.next = after;
+            if page.rows.len() >= limit || batch.is_full() {
+                page.next = after;
                 break;
             }
             after = Some(*seq);
-            for mail in at(&batch, domain, states, *seq)? {
-                let recipients = Vec::from_iter(mail.recipients());
-                if wanted.fits(&mail.envelope, &recipients, &mail.row.last_reply) {
-                    found.mail.push(mail);
-                }
-            }
+            let rows = search.rows_at(&batch, domain, *seq)?.into_iter();
+            page.rows.extend(rows.filter(|it| !it.state.is_finished()));
         }
-        Ok(found)
+        Ok(page)
     }
 }

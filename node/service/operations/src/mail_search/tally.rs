@@ -51,3 +51,24 @@ pub fn tally(view: &dyn KvRead, domain: &Domain) -> Result<Tally, KvError> {
     }
     Ok(tally)
 }
+
+/// The first domains with messages that expired without a notification, each with the number of such messages.
+pub fn domains_with_missed_mail(
+    view: &dyn KvRead,
+    limit: usize,
+) -> Result<Vec<(Domain, u64)>, KvError> {
+    let mut found = Vec::new();
+    let mut left = query::finished_total(view)?.missed;
+    let name = |(domain, _): &(Domain, FinishedCounts)| domain.clone();
+    let mut all = query::all(view, query::domains_with_finished_mail, name);
+    while left > 0
+        && found.len() < limit
+        && let Some((domain, counts)) = all.next().transpose()?
+    {
+        if counts.missed > 0 {
+            left = left.saturating_sub(counts.missed);
+            found.push((domain, counts.missed));
+        }
+    }
+    Ok(found)
+}

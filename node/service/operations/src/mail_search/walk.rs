@@ -10,32 +10,11 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId};
 
 use super::candidates::{Candidates, Progress, Scan};
-use super::{LOOKED_AT_MAX, Listed, State, Wanted, finished, page, places};
-
-const PAGE: usize = 256;
-
-#[derive(Clone, Debug)]
-pub enum Found {
-    Mail {
-        domain: Domain,
-        mail: Listed,
-    },
-    /// A notification to an external domain, or a message whose sender does not have its notification yet.
-    Notification {
-        domain: Domain,
-        report: QueuedDsn,
-        envelope: Envelope,
-    },
-    /// For the mail of a host, `domain` is the host's parent domain.
-    Finished {
-        domain: Domain,
-        mail: finished::Listed,
-    },
-}
+use super::{BATCH_ROWS, LOOKED_AT_MAX, MailPage, MailRow, Rights, Search, State, list_owner};
 
 #[derive(Clone, Debug)]
 pub struct Walk {
-    wanted: Wanted,
+    search: Search,
     only: Option<Domain>,
     cursor: Cursor,
     /// `None`: all open mail is compared with the search.
@@ -65,14 +44,14 @@ enum Cursor {
 
 impl Walk {
     #[must_use]
-    pub fn new(wanted: Wanted, only: Option<Domain>) -> Self {
-        let cursor = if wanted.has_open_states() {
+    pub fn new(search: Search, only: Option<Domain>) -> Self {
+        let cursor = if search.filter.has_open_states() {
             Cursor::Start
         } else {
             Cursor::FinishedAfter(None)
         };
         Self {
-            wanted,
+            search,
             only,
             cursor,
             candidates: None,
@@ -84,7 +63,7 @@ impl Walk {
     pub fn progress(&self, view: &dyn KvRead) -> Result<(u64, u64), KvError> {
         let (open, finished) = match &self.only {
             Some(only) => {
-                let owner = finished::owner(view, only)?;
+                let owner = list_owner(view, only)?;
                 (
                     query::counts(view, only)?,
                     query::finished_counts(view, &owner)?,
@@ -93,10 +72,10 @@ impl Walk {
             None => (query::total(view)?, query::finished_total(view)?),
         };
         let mut all = 0;
-        if self.wanted.has_open_states() {
+        if self.search.filter.has_open_states() {
             all += open.messages;
         }
-        if self.wanted.has_finished_states() {
+        if self.search.filter.has_finished_states() {
             all += State::FINISHED
                 .iter()
                 .map(|it| it.messages(&finished))
@@ -131,7 +110,7 @@ impl Walk {
         &mut self,
         cluster: &Cluster,
         limit: usize,
-    ) -> Result<Option<Vec<Found>>, KvError> {
+    ) -> Result<Option<Vec<MailRow>>, KvError> {
         let mut walk = self.clone();
         let read = cluster.read_long(move |view| Ok((walk.next_part(view, limit)?, walk)));
         let (page, walk) = read.await?;
@@ -144,10 +123,10 @@ impl Walk {
         &mut self,
         view: &dyn KvRead,
         limit: usize,
-    ) -> Result<Option<Vec<Found>>, KvError> {
+    ) -> Result<Option<Vec<MailRow>>, KvError> {
         let end = self.searched + LOOKED_AT_MAX as u64;
         let batch = Metered::new(view);
-        for _ in 0..PAGE {
+        for _ in 0..BATCH_ROWS {
             match self.next(&batch, limit)? {
                 Some(page) if page.is_empty() && self.searched < end && !batch.is_full() => {}
                 page => return Ok(page),
@@ -157,10 +136,14 @@ impl Walk {
     }
 
     /// The next page, with at most `limit` messages. It may be empty. `None`: there are no more pages.
-    pub fn next(&mut self, view: &dyn KvRead, limit: usize) -> Result<Option<Vec<Found>>, KvError> {
+    pub fn next(
+        &mut self,
+        view: &dyn KvRead,
+        limit: usize,
+    ) -> Result<Option<Vec<MailRow>>, KvError> {
         match std::mem::replace(&mut self.cursor, Cursor::End) {
             Cursor::Start => {
-                self.cursor = if Scan::pays(view, &self.wanted, self.only.as_ref())? {
+                self.cursor = if Scan::pays(view, &self.search.filter, self.only.as_ref())? {
                     Cursor::Scanning(Scan::default())
                 } else {
                     self.first_domain()
@@ -171,20 +154,16 @@ impl Walk {
             Cursor::In(domain, after) => {
                 let found = match &self.candidates {
                     Some(candidates) => {
-                        candidates.page(view, &domain, &self.wanted, after, limit)?
+                        candidates.page(view, &domain, &self.search, after, limit)?
                     }
-                    None => page(view, &domain, &self.wanted, after, limit)?,
+                    None => self.search.oldest_open(view, &domain, after, limit)?,
                 };
                 self.searched += found.looked_at as u64;
                 self.cursor = match found.next {
                     Some(seq) => Cursor::In(domain.clone(), Some(seq)),
                     None => self.cursor_after(domain.clone()),
                 };
-                let of = |mail| Found::Mail {
-                    domain: domain.clone(),
-                    mail,
-                };
-                Ok(Some(found.mail.into_iter().map(of).collect()))
+                Ok(Some(found.rows))
             }
             Cursor::After(domain) => {
                 let next = match &self.candidates {
@@ -197,12 +176,12 @@ impl Walk {
                 };
                 Ok(Some(Vec::new()))
             }
-            Cursor::Notifications(_) if self.wanted.has_finished_states() => {
+            Cursor::Notifications(_) if self.search.filter.has_finished_states() => {
                 self.cursor = Cursor::FinishedAfter(None);
                 Ok(Some(Vec::new()))
             }
             // Notifications have none of the states of a search.
-            Cursor::Notifications(_) if !self.wanted.states.is_empty() => Ok(None),
+            Cursor::Notifications(_) if !self.search.filter.states.is_empty() => Ok(None),
             Cursor::Notifications(after) => self.notifications(view, after, limit).map(Some),
             Cursor::PendingDsn(after) => self.pending_dsns(view, after, limit).map(Some),
             Cursor::FinishedIn(domain, after) => {
@@ -210,7 +189,7 @@ impl Walk {
             }
             Cursor::FinishedAfter(domain) => {
                 let next = match &self.only {
-                    Some(only) => Some(finished::owner(view, only)?),
+                    Some(only) => Some(list_owner(view, only)?),
                     None => (query::domains_with_finished_mail(view, domain.as_ref(), 1)?.pop())
                         .map(|(domain, _)| domain),
                 };
@@ -223,7 +202,7 @@ impl Walk {
 
     fn scan(&mut self, view: &dyn KvRead, scan: Scan) -> Result<(), KvError> {
         let progress;
-        (progress, self.searched) = scan.step(view, &self.wanted, self.only.as_ref())?;
+        (progress, self.searched) = scan.step(view, &self.search.filter, self.only.as_ref())?;
         self.cursor = self.first_domain();
         match progress {
             Progress::Running(scan) => self.cursor = Cursor::Scanning(scan),
@@ -239,30 +218,31 @@ impl Walk {
         domain: Domain,
         after: Option<Seq>,
         limit: usize,
-    ) -> Result<Vec<Found>, KvError> {
+    ) -> Result<Vec<MailRow>, KvError> {
         let counts = query::finished_counts(view, &domain)?;
-        let may_have_some = self.wanted.states.iter().any(|it| it.messages(&counts) > 0)
-            && (counts.missed > 0 || !self.wanted.only_missed);
+        let may_have_some = self
+            .search
+            .filter
+            .states
+            .iter()
+            .any(|it| it.messages(&counts) > 0)
+            && (counts.missed > 0 || !self.search.filter.only_missed);
         let mut page = if may_have_some {
-            finished::page(view, &domain, &self.wanted, after, limit)?
+            self.search.oldest_finished(view, &domain, after, limit)?
         } else {
-            finished::Page::default()
+            MailPage::default()
         };
         self.searched += page.looked_at as u64;
         if let Some(host) = self.only.as_ref().filter(|only| **only != domain) {
-            page.mail.retain(|mail| mail.is_for(host));
+            page.rows
+                .retain(|row| row.addresses().any(|to| is_at(to, host)));
         }
-        let of = |mail| Found::Finished {
-            domain: domain.clone(),
-            mail,
-        };
-        let found = page.mail.into_iter().map(of).collect();
         self.cursor = match (page.next, &self.only) {
             (Some(seq), _) => Cursor::FinishedIn(domain, Some(seq)),
             (None, Some(_)) => Cursor::End,
             (None, None) => Cursor::FinishedAfter(Some(domain)),
         };
-        Ok(found)
+        Ok(page.rows)
     }
 
     fn notifications(
@@ -270,8 +250,8 @@ impl Walk {
         view: &dyn KvRead,
         after: Option<Seq>,
         limit: usize,
-    ) -> Result<Vec<Found>, KvError> {
-        let limit = limit.min(PAGE);
+    ) -> Result<Vec<MailRow>, KvError> {
+        let limit = limit.min(BATCH_ROWS);
         let reports = query::reports(view, after, limit)?;
         self.cursor = match reports.last() {
             Some(last) => Cursor::Notifications(Some(last.seq)),
@@ -279,26 +259,24 @@ impl Walk {
         };
         let mut found = Vec::new();
         for report in reports {
-            let Some(envelope) = query::envelope(view, report.message)? else {
-                continue;
-            };
-            let to = envelope.recipients.first();
-            let recipients: Vec<String> = to.map(|to| to.address.to_string()).into_iter().collect();
-            found.extend(self.if_wanted(report, envelope, &recipients));
+            if let Some(envelope) = query::envelope(view, report.message)? {
+                found.extend(self.notification_row(view, report, &envelope)?);
+            }
         }
         Ok(found)
     }
 
-    /// A notification is listed under the domain of the envelope's first recipient.
-    fn if_wanted(&self, report: QueuedDsn, envelope: Envelope, to: &[String]) -> Option<Found> {
-        let domain = envelope.recipients.first()?.address.domain()?.clone();
-        let is_wanted = self.only.as_ref().is_none_or(|only| *only == domain)
-            && self.wanted.fits(&envelope, to, &report.last_reply);
-        is_wanted.then_some(Found::Notification {
-            domain,
-            report,
-            envelope,
-        })
+    fn notification_row(
+        &self,
+        view: &dyn KvRead,
+        report: QueuedDsn,
+        envelope: &Envelope,
+    ) -> Result<Option<MailRow>, KvError> {
+        let is_in_walk = |row: &MailRow| self.only.as_ref().is_none_or(|it| *it == row.domain);
+        match MailRow::notification(report, envelope).filter(is_in_walk) {
+            Some(row) => self.search.admit(view, row),
+            None => Ok(None),
+        }
     }
 
     /// Messages that are kept only until their senders are notified. After an outage that takes ten minutes, because
@@ -308,25 +286,22 @@ impl Walk {
         view: &dyn KvRead,
         after: Option<(MessageId, Kind)>,
         limit: usize,
-    ) -> Result<Vec<Found>, KvError> {
-        let page = query::pending_dsns(view, after, limit.min(PAGE))?;
+    ) -> Result<Vec<MailRow>, KvError> {
+        let page = query::pending_dsns(view, after, limit.min(BATCH_ROWS))?;
         let view = &Metered::new(view);
+        let listed = Search::all(Rights::operator());
         let mut found = Vec::new();
         for pending in page.into_iter().take_while(|_| !view.is_full()) {
             self.cursor = Cursor::PendingDsn(Some((pending.about, pending.kind)));
             // A message with other open recipients is listed in its queue. From level 6 on, a bounced one is listed
             // with the finished mail.
-            if pending.kind != Kind::Failed
-                || !places(view, pending.about)?.is_empty()
-                || !query::finished_message(view, pending.about)?.is_empty()
+            if pending.kind != Kind::Failed || !listed.message_rows(view, pending.about)?.is_empty()
             {
                 continue;
             }
             let Some((seq, envelope)) = query::message(view, pending.about)? else {
                 continue;
             };
-            let recipients = envelope.recipients.iter();
-            let recipients: Vec<String> = recipients.map(|to| to.address.to_string()).collect();
             let report = QueuedDsn {
                 seq,
                 message: pending.about,
@@ -335,10 +310,16 @@ impl Walk {
                 next_at: pending.not_before,
                 expires_at: pending.not_before,
             };
-            found.extend(self.if_wanted(report, envelope, &recipients));
+            found.extend(self.notification_row(view, report, &envelope)?);
         }
         Ok(found)
     }
+}
+
+/// Whether the address is at exactly this domain or host.
+fn is_at(address: &str, host: &Domain) -> bool {
+    let domain = address.rsplit_once('@').map(|(_, it)| Domain::parse(it));
+    domain.is_some_and(|domain| domain.is_ok_and(|domain| domain == *host))
 }
 
 #[cfg(test)]
@@ -347,6 +328,7 @@ mod tests {
     use holdfast_ledger::{Command, Disposal};
     use holdfast_mail::{Address, Recipient};
 
+    use super::super::MailFilter;
     use super::*;
 
     #[test]
@@ -356,11 +338,11 @@ mod tests {
             state.add(name);
             (0..messages).for_each(|_| state.accept(name));
         }
-        let mut walk = Walk::new(Wanted::default(), None);
+        let mut walk = Walk::new(Search::open_for_operator(), None);
         let mut domains = Vec::new();
         while let Some(page) = walk.next_part(&state.kv, 1).unwrap() {
-            if let [Found::Mail { domain, .. }] = &page[..] {
-                domains.push(domain.to_string());
+            if let [row] = &page[..] {
+                domains.push(row.domain.to_string());
                 walk.skip_domain();
             }
         }
@@ -377,13 +359,11 @@ mod tests {
             (0..domains).for_each(|number| state.add(&name(number)));
             (0..MESSAGES).for_each(|number| state.accept(&name(number)));
             let from = "nobody".to_owned();
-            let mut walk = Walk::new(
-                Wanted {
-                    from,
-                    ..Wanted::default()
-                },
-                None,
-            );
+            let filter = MailFilter {
+                from,
+                ..MailFilter::default()
+            };
+            let mut walk = Walk::new(Search::new(Rights::operator(), filter), None);
             let view = Counting::new(&state.kv);
             let mut steps = vec![0];
             while let Some(page) = walk.next_part(&view, 100).unwrap() {
@@ -439,12 +419,13 @@ mod tests {
             ("user55", vec![], Some("b.example"), true),
             ("user1", vec![State::OnHold], None, false),
         ] {
-            let wanted = Wanted {
+            let filter = MailFilter {
                 to: to.to_owned(),
                 states,
-                ..Wanted::default()
+                ..MailFilter::default()
             };
-            let walk = Walk::new(wanted, only.map(|name| Domain::parse(name).unwrap()));
+            let search = Search::new(Rights::operator(), filter);
+            let walk = Walk::new(search, only.map(|name| Domain::parse(name).unwrap()));
             let cursor = walk.first_domain();
             let (expected, _) = all(Walk {
                 cursor,

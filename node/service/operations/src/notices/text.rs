@@ -6,7 +6,7 @@ use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::printable::plain;
 use holdfast_mail::readable::{count, count_is, grouped};
-use holdfast_mail::released::{for_customers, without_error_numbers};
+use holdfast_mail::released::{finding_for_customers, without_error_numbers};
 
 use super::alarm_text;
 use crate::domains::explain::primary_text;
@@ -275,10 +275,8 @@ fn paragraphs(event: &Event) -> Vec<String> {
         );
     // The reason can quote another server, so it may have control characters.
     let reason = match event.kind() {
-        EventKind::ServerDown | EventKind::ServerRefuses | EventKind::DeliveryStalled => {
-            without_error_numbers(&plain(&event.reason))
-        }
-        _ => for_customers(&plain(&event.reason)),
+        EventKind::Unprotected => finding_for_customers(&plain(&event.reason)),
+        _ => without_error_numbers(&plain(&event.reason)),
     };
     let reason = has_reason.then(|| format!("Reason: {reason}"));
     let fix = Some(event.fix.clone()).filter(|fix| !fix.is_empty());

@@ -30,7 +30,7 @@ pub use edit::{Group, GroupForm, PersonForm};
 pub use identity::NameChange;
 pub use roster::Roster;
 use store::Draft;
-pub use typed::{local_part, mailbox};
+pub use typed::{local_part, mailbox, typed_mailboxes};
 pub use upload::{Changed, Choices, Proposal, SamePeople, Sample};
 
 /// An account that changes the people of a domain. It needs the right to read the domain's mail.

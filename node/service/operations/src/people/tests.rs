@@ -422,3 +422,21 @@ fn an_upload_asks_about_another_name_and_a_successor_gets_no_old_address() {
     );
     assert_eq!(lines(&after), [ANN, "ben", "cy"]);
 }
+
+#[test]
+fn mailboxes_are_read_as_people_type_them_and_only_of_the_own_domain() {
+    let domain = Domain::parse("example.org").unwrap();
+    let read = |text| super::typed_mailboxes(&domain, text, 5);
+    let text = "Joe\r\n\r\nKim Lee <KIM@Example.org>; sales, joe,postmaster";
+    assert_eq!(read(text).unwrap(), ["joe", "kim", "sales", "postmaster"]);
+    for text in [
+        "eve@other.org",
+        "joe@pc.example.org",
+        "*",
+        "\"a b\"",
+        "anna smith",
+        "a,b,c,d,e,f",
+    ] {
+        assert!(read(text).is_err(), "{text}");
+    }
+}

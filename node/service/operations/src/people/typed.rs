@@ -15,6 +15,31 @@ use crate::Error;
 /// Between the entries of a typed list.
 pub(super) const SEPARATORS: [char; 4] = [',', ';', '\n', '\r'];
 
+/// The local parts in what a person has typed, each once.
+pub fn typed_mailboxes(domain: &Domain, text: &str, most: usize) -> Result<Vec<String>, Error> {
+    let mut names = Vec::new();
+    let mut seen = BTreeSet::new();
+    for entry in text.split(['\n', '\r', ',', ';', '\t']) {
+        // In `Kim Lee <kim@example.org>`, only the address counts. `Kim Lee` alone is an error, not two mailboxes.
+        let words = match entry.trim() {
+            "" => Vec::new(),
+            name if !name.contains('@') => vec![name],
+            _ => entry
+                .split([' ', '<', '>'])
+                .filter(|it| it.contains('@'))
+                .collect(),
+        };
+        for word in words {
+            let name = mailbox(domain, word)?;
+            names.extend(seen.insert(name.clone()).then_some(name));
+            if names.len() > most {
+                return Err(Error::wrong(format!("name at most {most} mailboxes here")));
+            }
+        }
+    }
+    Ok(names)
+}
+
 /// `text` is a local part, or an address in the domain.
 pub fn mailbox(domain: &Domain, text: &str) -> Result<String, Error> {
     local_part(domain, text).ok_or_else(|| {

@@ -1,9 +1,10 @@
-//! What customers do without their provider: pause delivery, change their server's address, invite colleagues.
+//! What customers do without their provider: pause or start delivery, change their server's address, invite colleagues.
 //!
 //! The command line, the portal and the API all call these operations. The ledger has the rules. Here is what only a
 //! node can do: read what people type, ask the DNS, generate secrets, and find the timers that are due.
 
 mod colleagues;
+pub mod deliver_now;
 mod pause;
 mod server;
 

@@ -15,7 +15,7 @@ use holdfast_ledger::customers::signing::Key;
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
 use holdfast_mail::auth::dkim_record;
 use holdfast_mail::checkup::TxtRecord;
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_system::compute::Pool;
 use parking_lot::Mutex;
@@ -57,7 +57,7 @@ pub struct ShownKey {
     /// The time from which the record of a retired key may be removed.
     pub remove_from: Option<Timestamp>,
     /// What the key does, and what to do with its record.
-    pub sentence: String,
+    pub sentence: Sentence,
 }
 
 /// Whether mail from the domain gets a signature.
@@ -87,24 +87,23 @@ pub fn keys(cluster: &Cluster, domain: &Domain) -> Result<Vec<ShownKey>, KvError
     Ok(waiting.chain(active).chain(retired).collect())
 }
 
-fn sentence(state: KeyState, next: Option<Timestamp>, now: Timestamp) -> String {
+fn sentence(state: KeyState, next: Option<Timestamp>, now: Timestamp) -> Sentence {
     match (state, next) {
         (KeyState::Waiting, None) => {
-            "Add this record to your DNS. The key signs nothing until the record is found."
-                .to_owned()
+            "Add this record to your DNS. The key signs nothing until the record is found.".into()
         }
-        (KeyState::Waiting, Some(at)) => format!(
-            "Your DNS has this record. The key takes over after {}, when all name servers know it.",
-            at.minute()
-        ),
-        (KeyState::Active, _) => {
-            "This key signs your mail. Keep its record in your DNS.".to_owned()
+        (KeyState::Waiting, Some(at)) => {
+            Sentence::from("Your DNS has this record. The key takes over after ")
+                + at
+                + ", when all name servers know it."
         }
-        (KeyState::Retired, Some(at)) if at > now => format!(
-            "This key signs no more. Keep its record until {}, for mail that is still on its way.",
-            at.minute()
-        ),
-        (KeyState::Retired, _) => "This key signs no more. You may remove its record.".to_owned(),
+        (KeyState::Active, _) => "This key signs your mail. Keep its record in your DNS.".into(),
+        (KeyState::Retired, Some(at)) if at > now => {
+            Sentence::from("This key signs no more. Keep its record until ")
+                + at
+                + ", for mail that is still on its way."
+        }
+        (KeyState::Retired, _) => "This key signs no more. You may remove its record.".into(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Where a message is: the state of each recipient, the reason for it, and what happens next.
 //!
-//! [`of`] reads the facts from the ledger, and [`Recipient::says`] words them. Console, portal and `mail show` all use
-//! these two. They only describe: no delivery depends on them.
+//! `read.rs` reads the facts from the ledger, for a row of a list or for a whole message. [`Recipient::says`] words
+//! them. All interfaces use these. They only describe: no delivery depends on them.
 
 mod read;
 mod reason;
@@ -16,10 +16,10 @@ use holdfast_mail::Unreached;
 use holdfast_mail::printable::plain;
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
-pub use read::of;
+pub use read::{locate, why_queued};
 pub use reason::{Meaning, Reason, what_reply_means, why_down};
 pub use tried::Tried;
-pub use words::{Reader, Says};
+pub use words::{Reader, Says, common_cause};
 
 #[derive(Clone, Debug)]
 pub struct Message {

@@ -9,28 +9,22 @@ use holdfast_mail::printable::plain;
 use holdfast_mail::released::down_reason;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
-use super::{Meaning, Message, Reason, Recipient, Schedule};
-use crate::mail_search::{self, Listed};
+use super::{Meaning, Message, Reason, Recipient, Schedule, Tried};
+use crate::mail_search::{MailRow, Rights, RowRecipient, Search};
 
-/// `None`: the message is neither open nor listed as finished.
-pub fn of(view: &dyn KvRead, id: MessageId, now: Timestamp) -> Result<Option<Message>, KvError> {
+/// All recipients of a message, whoever reads. `None`: the message is neither open nor listed as finished.
+pub fn locate(
+    view: &dyn KvRead,
+    id: MessageId,
+    now: Timestamp,
+) -> Result<Option<Message>, KvError> {
     let mut recipients = BTreeMap::new();
     let mut head = None;
-    for (domain, mail) in query::finished_message(view, id)? {
-        let is_external = query::is_external(view, &domain)?;
-        for ended in &mail.recipients {
-            let to = Recipient {
-                is_external,
-                content: Some(mail.content),
-                ..Recipient::of_ended(ended)
-            };
-            recipients.insert(to.index, to);
+    for row in Search::all(Rights::operator()).message_rows(view, id)? {
+        for to in row.whereabouts(view, now)? {
+            recipients.entry(to.index).or_insert(to);
         }
-        head = Some((mail.reverse_path, mail.received_at, mail.len));
-    }
-    for (domain, mail) in mail_search::places(view, id)? {
-        let open = open(view, &domain, &mail, now)?;
-        recipients.extend(open.into_iter().map(|to| (to.index, to)));
+        head = Some((row.sender, row.received_at, row.bytes));
     }
     if let Some((seq, envelope)) = query::message(view, id)? {
         add_unlisted(view, seq, &envelope, &mut recipients)?;
@@ -46,91 +40,106 @@ pub fn of(view: &dyn KvRead, id: MessageId, now: Timestamp) -> Result<Option<Mes
     }))
 }
 
-/// The recipients of one open row.
-fn open(
+/// What keeps all queued mail of a domain, in a few words for operators. Empty: nothing is known to.
+pub fn why_queued(
     view: &dyn KvRead,
     domain: &Domain,
-    mail: &Listed,
+    tried: &Tried,
     now: Timestamp,
-) -> Result<Vec<Recipient>, KvError> {
-    let row = &mail.row;
-    let policy = query::policy(view, domain)?;
-    let is_external = query::is_external(view, domain)?;
-    let common = common_reason(view, domain, mail, now)?;
-    let untried = match common {
-        None if row.last_reply.is_empty() => untried_reason(view, domain)?,
-        _ => Reason::Untried,
-    };
-    let replies = query::replies(view, domain, (mail.state, row.seq))?;
-    let silences = BTreeMap::from_iter(mail.unnotified.iter().cloned());
-    let schedule = Schedule {
-        since: mail.envelope.received_at,
-        retry_at: row.retry_at,
-        expires_at: mail.expires_at(&policy),
-        awaits_other_node: row.round.is_open()
-            && !row.round.next(&query::on_duty(view)?, now).may_end,
-        may_be_fetched: policy.atrn,
-        silence: None,
-    };
-    let recipient = |&index: &u32| {
-        let address = mail
-            .envelope
-            .recipients
-            .get(index as usize)?
-            .address
-            .to_string();
-        let own = replies.get(&index).unwrap_or(&row.last_reply);
-        let (reason, reply) = match &common {
-            Some((reason, reply)) => (*reason, reply),
-            None if mail.state == State::Refused => (Reason::Refused(Meaning::of(own)), own),
-            None if own.is_empty() => (untried, own),
-            None => match Meaning::of(own) {
-                Meaning::Unreached(_) if row.doubts > 0 => (Reason::InDoubt, own),
-                meaning => (Reason::Deferred(meaning), own),
-            },
-        };
-        let silence = silences.get(&address).copied();
-        Some(Recipient {
-            index,
-            address,
-            state: Some(mail.state),
-            domain: Some(domain.clone()),
-            reason,
-            reply: plain(reply),
-            is_external,
-            schedule: Schedule {
-                silence,
-                ..schedule
-            },
-            ..Recipient::default()
-        })
-    };
-    Ok(row.pending.iter().filter_map(recipient).collect())
+) -> Result<String, KvError> {
+    Ok(match obstacle(view, domain, now)? {
+        Some((reason, text)) => reason.stop().map_or(text, str::to_owned),
+        None => tried.why.clone(),
+    })
 }
 
-/// What keeps all recipients of the row, whatever the server has last replied. It comes with its technical text.
-fn common_reason(
+impl MailRow {
+    /// Why each recipient of the row is in its state. A notification's recipient is only in [`locate`].
+    pub fn whereabouts(
+        &self,
+        view: &dyn KvRead,
+        now: Timestamp,
+    ) -> Result<Vec<Recipient>, KvError> {
+        let is_external = query::is_external(view, &self.domain)?;
+        let Some(entry) = self.queue_entry() else {
+            let finished = |ended| Recipient {
+                is_external,
+                content: self.content(),
+                ..Recipient::of_ended(ended)
+            };
+            return Ok(self.fates().map(finished).collect());
+        };
+        let domain = &self.domain;
+        let policy = query::policy(view, domain)?;
+        let common = match (self.state, entry.discard_at) {
+            (State::Refused, _) => None,
+            (State::Deleted, Some(until)) => Some((Reason::Deleted { until }, String::new())),
+            (State::OnHold, _) if query::is_damaged(view, self.id)? => {
+                Some((Reason::Damaged, String::new()))
+            }
+            (State::OnHold, _) => Some((Reason::OnHold, String::new())),
+            _ => obstacle(view, domain, now)?,
+        };
+        let untried = match common {
+            None if entry.last_reply.is_empty() => untried_reason(view, domain)?,
+            _ => Reason::Untried,
+        };
+        let replies = query::replies(view, domain, (self.state, self.seq))?;
+        let schedule = Schedule {
+            since: self.received_at,
+            retry_at: entry.retry_at,
+            expires_at: self.expires_at(&policy),
+            awaits_other_node: entry.round.is_open()
+                && !entry.round.next(&query::on_duty(view)?, now).may_end,
+            may_be_fetched: policy.atrn,
+            silence: None,
+        };
+        let recipient = |to: &RowRecipient| {
+            let own = replies.get(&to.index).unwrap_or(&entry.last_reply);
+            let (reason, reply) = match &common {
+                Some((reason, reply)) => (*reason, reply),
+                None if self.state == State::Refused => (Reason::Refused(Meaning::of(own)), own),
+                None if own.is_empty() => (untried, own),
+                None => match Meaning::of(own) {
+                    Meaning::Unreached(_) if entry.doubts > 0 => (Reason::InDoubt, own),
+                    meaning => (Reason::Deferred(meaning), own),
+                },
+            };
+            Recipient {
+                index: to.index,
+                address: to.address.clone(),
+                state: Some(self.state),
+                domain: Some(domain.clone()),
+                reason,
+                reply: plain(if self.shows_replies { reply } else { "" }),
+                is_external,
+                schedule: Schedule {
+                    silence: to.silence,
+                    ..schedule
+                },
+                ..Recipient::default()
+            }
+        };
+        Ok(self.recipients.iter().map(recipient).collect())
+    }
+}
+
+/// What keeps all queued mail of a domain, whatever the server has last replied. It comes with its technical text.
+fn obstacle(
     view: &dyn KvRead,
     domain: &Domain,
-    mail: &Listed,
     now: Timestamp,
 ) -> Result<Option<(Reason, String)>, KvError> {
-    let reason = match (mail.state, mail.row.discard_at) {
-        (State::Refused, _) => return Ok(None),
-        (State::Deleted, Some(until)) => Reason::Deleted { until },
-        (State::OnHold, _) if query::is_damaged(view, mail.row.message)? => Reason::Damaged,
-        (State::OnHold, _) => Reason::OnHold,
-        _ => match query::may_leave(view, domain, now)? {
-            Leaving::Stopped(Stop::Paused(pause)) => Reason::Paused { until: pause.until },
-            Leaving::Rehearsal => Reason::Rehearsal,
-            Leaving::NotSignedIn => Reason::NotSignedIn,
-            Leaving::Cleared(_) => {
-                let reach = query::reach(view, domain)?;
-                return Ok(
-                    reach.and_then(|it| Some((Reason::Down(it.how), down_reason(&it.down?).cause)))
-                );
-            }
-        },
+    let reason = match query::may_leave(view, domain, now)? {
+        Leaving::Stopped(Stop::Paused(pause)) => Reason::Paused { until: pause.until },
+        Leaving::Rehearsal => Reason::Rehearsal,
+        Leaving::NotSignedIn => Reason::NotSignedIn,
+        Leaving::Cleared(_) => {
+            let reach = query::reach(view, domain)?;
+            return Ok(
+                reach.and_then(|it| Some((Reason::Down(it.how), down_reason(&it.down?).cause)))
+            );
+        }
     };
     Ok(Some((reason, String::new())))
 }

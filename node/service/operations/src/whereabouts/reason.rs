@@ -72,6 +72,16 @@ impl Reason {
         Self::Failed(cause, (!reply.is_empty()).then(|| Meaning::of(reply)))
     }
 
+    /// Why no delivery is even tried, as the end of a sentence after "because".
+    pub(super) fn stop(self) -> Option<&'static str> {
+        match self {
+            Self::Paused { .. } => Some("delivery is paused"),
+            Self::Rehearsal => Some("this is a rehearsal of a restore, which sends no mail"),
+            Self::NotSignedIn => Some("no account is signed in to receive the domain's mail"),
+            _ => None,
+        }
+    }
+
     /// The keyword in JSON.
     #[must_use]
     pub fn word(self) -> &'static str {

@@ -27,7 +27,10 @@ fn queued() -> (TestState, MessageId) {
 }
 
 fn recipients(state: &TestState, id: MessageId) -> Vec<Recipient> {
-    of(&state.kv, id, state.now).unwrap().unwrap().recipients
+    locate(&state.kv, id, state.now)
+        .unwrap()
+        .unwrap()
+        .recipients
 }
 
 fn text(state: &TestState, id: MessageId, reader: Reader) -> String {
@@ -75,6 +78,8 @@ fn the_sentence_follows_the_message_and_tells_a_sender_nothing_of_another_custom
         "Queued for 6 minutes, because delivery is paused. The pause ends in 3 hours.",
     );
     assert!(!text(&state, id, Reader::Operator).contains("expires"));
+    let in_list = why_queued(&state.kv, &domain(NAME), &Tried::default(), state.now);
+    assert_eq!(in_list.unwrap(), "delivery is paused");
     state.enter(dispose(Disposal::Hold));
     expect(&state, "On hold, because a person");
     state.enter(dispose(Disposal::Delete));
@@ -132,6 +137,12 @@ fn each_recipient_has_its_own_reply() {
             "Queued for 6 minutes, because your server asks to try later.",
             "Refused and kept, because your server does not know the mailbox.",
         ]
+    );
+    let says = Vec::from_iter(all.iter().map(|to| to.says(Reader::Customer, state.now)));
+    assert_eq!(common_cause(says.iter().map(|it| &*it.cause)), None);
+    assert_eq!(
+        common_cause([0, 2, 2].map(|at| &*says[at].cause)),
+        Some("is refused and kept, because your server does not know the mailbox")
     );
     // A failed connection is newer than a deferral, and says nothing about a refusal.
     let tried = Tried {

@@ -1,12 +1,12 @@
 //! The sentences about a recipient. They have spans and no dates, so they fit every time zone.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_ledger::{Cause, Content, Fate, State};
 use holdfast_mail::Timestamp;
 use holdfast_mail::printable::plain;
 use holdfast_mail::readable::count;
-use holdfast_mail::released::for_customers;
 
 use super::{Meaning, Reason, Recipient};
 
@@ -23,10 +23,46 @@ pub enum Reader {
 pub struct Says {
     /// The state and its reason.
     pub sentence: String,
+    /// The sentence without its reason.
+    pub state: String,
+    /// The sentence without its time, after "this mail". Rows of a list can share it. Empty: there is no reason.
+    pub cause: String,
     /// What happens next, or can still be done. It may be empty.
     pub next: String,
     /// Empty, unless the sender expects a bounce and would get none.
     pub warning: String,
+}
+
+impl Says {
+    /// A sentence without a reason.
+    #[must_use]
+    pub fn only(state: impl Into<String>) -> Self {
+        let state = state.into();
+        Self {
+            sentence: format!("{state}."),
+            state,
+            ..Self::default()
+        }
+    }
+
+    fn with_reason(state: String, timeless: &str, reason: &str) -> Self {
+        Self {
+            sentence: format!("{state}, {reason}."),
+            state,
+            cause: format!("{timeless}, {reason}"),
+            ..Self::default()
+        }
+    }
+}
+
+/// The most frequent [`Says::cause`] of a list, if several rows have it. A page says it once, above the rows.
+pub fn common_cause<'a>(causes: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let mut rows = BTreeMap::<&str, usize>::new();
+    for cause in causes.into_iter().filter(|it| !it.is_empty()) {
+        *rows.entry(cause).or_default() += 1;
+    }
+    let (cause, rows) = rows.into_iter().max_by_key(|(_, rows)| *rows)?;
+    (rows > 1).then_some(cause)
 }
 
 struct Wording<'a> {
@@ -43,11 +79,8 @@ impl Recipient {
             reader,
             now,
         };
-        if let Some(sentence) = wording.discreet_sentence() {
-            return Says {
-                sentence,
-                ..Says::default()
-            };
+        if let Some(says) = wording.discreet_sentence() {
+            return says;
         }
         let mut next = vec![wording.next_step(), wording.expiry()];
         let mut warning = String::new();
@@ -58,20 +91,20 @@ impl Recipient {
             }
         }
         Says {
-            sentence: wording.sentence(),
             next: Vec::from_iter(next.into_iter().flatten()).join(" "),
             warning,
+            ..wording.sentence()
         }
     }
 }
 
 impl Wording<'_> {
     /// All that a sender learns, where the reason is the business of the recipient's domain.
-    fn discreet_sentence(&self) -> Option<String> {
+    fn discreet_sentence(&self) -> Option<Says> {
         match self.to.reason {
             _ if self.reader != Reader::Sender => None,
             Reason::Discarded | Reason::Failed(Cause::ByHand, _) => {
-                Some("Not delivered.".to_owned())
+                Some(Says::only("Not delivered"))
             }
             _ if self.to.domain.is_some() && !self.to.is_external => {
                 Some(self.queued("the recipient's server has not taken it yet"))
@@ -80,15 +113,16 @@ impl Wording<'_> {
         }
     }
 
-    fn sentence(&self) -> String {
+    fn sentence(&self) -> Says {
+        let ago = self.ago();
+        let kept = |state: &str, because: &str| {
+            let timeless = format!("is {}", state.to_lowercase());
+            Says::with_reason(state.to_owned(), &timeless, &format!("because {because}"))
+        };
         match self.to.reason {
-            Reason::Untried => format!("Queued for {}, and waiting for its turn.", self.age()),
-            Reason::Paused { .. } => self.queued("delivery is paused"),
-            Reason::Rehearsal => {
-                self.queued("this is a rehearsal of a restore, which sends no mail")
-            }
-            Reason::NotSignedIn => {
-                self.queued("no account is signed in to receive the domain's mail")
+            Reason::Untried => self.queued_and("and waiting for its turn"),
+            stopped @ (Reason::Paused { .. } | Reason::Rehearsal | Reason::NotSignedIn) => {
+                self.queued(stopped.stop().unwrap_or_default())
             }
             Reason::Down(how) => self.queued(&self.server_does(Meaning::Unreached(how))),
             Reason::Deferred(meaning) => self.queued(&self.server_does(meaning)),
@@ -96,44 +130,45 @@ impl Wording<'_> {
                 "the connection broke before {} confirmed the message",
                 self.server()
             )),
-            Reason::Refused(meaning) => {
-                format!("Refused and kept, because {}.", self.server_does(meaning))
-            }
-            Reason::OnHold => "On hold, because a person has stopped its delivery.".to_owned(),
-            Reason::Damaged => {
-                "On hold, because no good copy of its content can be read.".to_owned()
-            }
-            Reason::Deleted { .. } => "Deleted by a person.".to_owned(),
-            Reason::Delivered => format!("Delivered{}.", self.ago()),
-            Reason::Failed(cause, meaning) => self.failed(cause, meaning),
-            Reason::Discarded => match &self.to.fate {
-                Some(Fate::Discarded { by }) if !by.is_empty() => {
-                    format!("Discarded{} by {}.", self.ago(), plain(by))
-                }
-                _ => format!("Discarded{} by a person.", self.ago()),
+            Reason::Refused(meaning) => kept("Refused and kept", &self.server_does(meaning)),
+            Reason::OnHold => kept("On hold", "a person has stopped its delivery"),
+            Reason::Damaged => kept("On hold", "no good copy of its content can be read"),
+            Reason::Deleted { .. } => Says {
+                cause: "was deleted by a person".to_owned(),
+                ..Says::only("Deleted by a person")
             },
-            Reason::Undelivered => "Not delivered.".to_owned(),
-            Reason::Passed => format!("Delivered{}, directly to {}.", self.ago(), self.server()),
+            Reason::Delivered => Says::only(format!("Delivered{ago}")),
+            Reason::Failed(cause, meaning) => self.failed(cause, meaning),
+            Reason::Discarded => Says::only(match &self.to.fate {
+                Some(Fate::Discarded { by }) if !by.is_empty() => {
+                    format!("Discarded{ago} by {}", plain(by))
+                }
+                _ => format!("Discarded{ago} by a person"),
+            }),
+            Reason::Undelivered => Says::only("Not delivered"),
+            Reason::Passed => Says::only(format!("Delivered{ago}, directly to {}", self.server())),
             Reason::Rejected { is_final: true } => {
-                format!("Rejected{}, so it was never queued.", self.ago())
+                Says::only(format!("Rejected{ago}, so it was never queued"))
             }
-            Reason::Rejected { is_final: false } => format!(
-                "Rejected temporarily{}, so it is still with the sender.",
-                self.ago()
-            ),
-            Reason::Incomplete => format!(
-                "Not accepted{}, because its transfer was not completed.",
-                self.ago()
-            ),
-            Reason::Unlisted => "Not queued, and its outcome is not listed.".to_owned(),
+            Reason::Rejected { is_final: false } => Says::only(format!(
+                "Rejected temporarily{ago}, so it is still with the sender"
+            )),
+            Reason::Incomplete => Says::only(format!(
+                "Not accepted{ago}, because its transfer was not completed"
+            )),
+            Reason::Unlisted => Says::only("Not queued, and its outcome is not listed"),
         }
     }
 
-    fn queued(&self, because: &str) -> String {
-        format!("Queued for {}, because {because}.", self.age())
+    fn queued(&self, because: &str) -> Says {
+        self.queued_and(&format!("because {because}"))
     }
 
-    fn failed(&self, cause: Cause, meaning: Option<Meaning>) -> String {
+    fn queued_and(&self, reason: &str) -> Says {
+        Says::with_reason(format!("Queued for {}", self.age()), "is queued", reason)
+    }
+
+    fn failed(&self, cause: Cause, meaning: Option<Meaning>) -> Says {
         let state = self.to.state.filter(|_| self.reader != Reader::Sender);
         let state = state.map_or("Failed", State::title);
         let because = match cause {
@@ -141,7 +176,12 @@ impl Wording<'_> {
             Cause::Expired => format!("it expired before {} took it", self.server()),
             Cause::ByHand => "a person returned it".to_owned(),
         };
-        format!("{state}{}, because {because}.", self.ago())
+        let timeless = match state {
+            "Failed" => "has failed".to_owned(),
+            state => format!("was {}", state.to_lowercase()),
+        };
+        let state = format!("{state}{}", self.ago());
+        Says::with_reason(state, &timeless, &format!("because {because}"))
     }
 
     fn next_step(&self) -> Option<String> {
@@ -227,7 +267,7 @@ impl Wording<'_> {
         match (meaning, self.reader) {
             (Meaning::Demand(demand), Reader::Operator) => format!("{server} {}", demand.meaning()),
             (Meaning::Demand(demand), Reader::Customer) => {
-                format!("{server} {}", for_customers(demand.meaning()))
+                format!("{server} {}", demand.meaning())
             }
             _ => format!("{server} {}", meaning.predicate()),
         }

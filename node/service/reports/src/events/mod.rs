@@ -27,7 +27,7 @@ use holdfast_mail::Timestamp;
 use holdfast_mail::readable::count;
 use holdfast_operations::Error;
 use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange, Published};
-use holdfast_operations::mail_search::finished;
+use holdfast_operations::mail_search::domains_with_missed_mail;
 use holdfast_operations::watch::Surveys;
 use holdfast_report_proto as report;
 use holdfast_system::spawn;
@@ -140,7 +140,7 @@ async fn read_state(
     let leader = status.nodes.iter().find(|node| node.id == status.leader);
     let leader = leader.map(|node| node.name.clone()).unwrap_or_default();
     let nodes = status.nodes.iter();
-    let missed = cluster.read_long(|view| finished::missed(view, usize::MAX));
+    let missed = cluster.read_long(|view| domains_with_missed_mail(view, usize::MAX));
     let missed = missed.await?.into_iter();
     let at = cluster.ledger_now();
     let service = cluster.service();

@@ -7,6 +7,7 @@ use holdfast_ledger::customers::allowance::Bound;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::explain::demand_fix;
 use holdfast_operations::domains::state::backlog::COUNTED_MAX;
 use holdfast_operations::domains::state::{Audience, Kind, Obstacle, Problem};
 use holdfast_operations::watch::{self, Change};
@@ -144,7 +145,7 @@ impl Events {
             }
             (Kind::RefusesNodes { demand, reply }, _) => {
                 let meaning = demand.meaning();
-                let fix = demand.fix();
+                let fix = demand_fix(*demand, name, Audience::Operator);
                 let text = format!(
                     "mail of {name} waits: the primary {meaning}. To have it delivered, {fix}. Its answer: {reply}"
                 );

@@ -20,7 +20,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, KvRead, level, query};
 use holdfast_mail::readable::count_is;
 use holdfast_mail::{NodeId, Timestamp};
-use holdfast_operations::mail_search::finished;
+use holdfast_operations::mail_search::domains_with_missed_mail;
 use holdfast_operations::watch::Surveys;
 pub use holdfast_operations::whereabouts::Tried;
 use holdfast_operations::{Error, Kind};
@@ -71,7 +71,7 @@ pub fn with_health<'a>(
         let domains = oldest.domains.into_iter();
         let domains = domains.map(|queue| of_domain(&view, &reports, queue, ledger_now));
         let domains = domains.collect::<Result<Vec<_>, _>>()?;
-        let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
+        let missed = cluster.read_long(|view| domains_with_missed_mail(view, DOMAINS_SHOWN));
         let missed = missed.await?.into_iter();
         let has_fates = cluster.level() >= level::FATES;
         let finished = query::finished_total(&view)?;

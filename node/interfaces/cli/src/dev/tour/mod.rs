@@ -1,10 +1,12 @@
 //! `holdfast dev --tour`: a sandbox with customers, one of them in an outage.
 //!
 //! This process simulates the cluster's environment: the DNS (`name_server.rs`), the senders (`messages.rs`), the
-//! customers' servers, and a relay for all other mail. All of it is on loopback.
+//! customers' servers, and a relay for all other mail. All of it is on loopback. The nodes begin some hours ago, and
+//! go through an earlier outage on their way to the present (`past_outage.rs`).
 
 mod messages;
 mod name_server;
+mod past_outage;
 
 use std::fs;
 use std::io::{self, IsTerminal};
@@ -14,7 +16,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use holdfast_admin_proto::{AccountSetRequest, Empty, OperatorAddRequest};
+use holdfast_admin_proto::{AccountSetRequest, Empty, OperatorAddRequest, Outage};
 use holdfast_message::Header;
 use holdfast_proto::ledger::Policy;
 use serde::Serialize;
@@ -23,9 +25,9 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use super::Sandbox;
 use super::layout::{self, Plan, TourPlan};
 use super::ports::{self, loopback};
+use super::{Sandbox, clock};
 use crate::client::{self, Client, by_name};
 use crate::demo::primary;
 use crate::domain::flags::Settings;
@@ -141,6 +143,9 @@ impl Tour {
         let nodes = plan.nodes.iter().map(|node| node.mx_name()).collect();
         tour.servers.spawn(name_server::serve(socket, nodes));
         tour.listen(relay, false).await.map_err(failed(relay))?;
+        if Plan::load(dir)?.is_none() {
+            clock::write_offset_ms(dir, past_outage::START_OFFSET_MS)?;
+        }
         Ok(Some(tour))
     }
 
@@ -166,8 +171,8 @@ impl Tour {
             .spawn(primary::serve(listener, Arc::new(arrived))))
     }
 
-    /// Adds the customers, sends the mail, and waits until the nodes have noticed the outage. A restarted tour skips
-    /// these steps if an account exists, because the accounts are added last.
+    /// Adds the customers, plays the past outage, and waits until the nodes have noticed the present one. A restarted
+    /// tour skips these steps if an account exists, because the accounts are added last.
     pub(super) async fn prepare(
         &mut self,
         sandbox: &Sandbox,
@@ -184,12 +189,13 @@ impl Tour {
             }
             add_customers(client, plan).await?;
             let ports = Vec::from_iter(plan.nodes.iter().map(|node| loopback(node.smtp_port)));
+            self.play_past_outage(client, plan, &ports).await?;
             // An interrupted start may have sent some of the messages.
             let known = client::answer(FAILED, client.domain_get(by_name(DOMAIN))).await?;
-            messages::send(self.plan.proxy, &ports, known.held_messages as usize)
+            messages::send_present(self.plan.proxy, &ports, known.held_messages as usize)
                 .await
                 .map_err(|error| Failure::new(FAILED, error))?;
-            wait_for_outage(client).await?;
+            wait_for_outage(client, "is down", is_running).await?;
             add_accounts(client).await?;
         }
         switch_by_keyboard(self.dir.join(PRIMARY_IS_UP));
@@ -295,20 +301,30 @@ async fn add_customers(client: &mut Client, plan: &Plan) -> Result<(), Failure> 
     Ok(())
 }
 
-async fn wait_for_outage(client: &mut Client) -> Result<(), Failure> {
+fn is_running(outage: &Outage) -> bool {
+    outage.until_ms == 0
+}
+
+async fn has_outage(client: &mut Client, is_wanted: fn(&Outage) -> bool) -> Result<bool, Failure> {
+    let known = client::answer(FAILED, client.domain_outages(by_name(DOMAIN))).await?;
+    Ok(known.outages.iter().any(is_wanted))
+}
+
+/// `state` follows "the customer's server" in the error.
+async fn wait_for_outage(
+    client: &mut Client,
+    state: &str,
+    is_wanted: fn(&Outage) -> bool,
+) -> Result<(), Failure> {
     let deadline = Instant::now() + OUTAGE_WAIT_MAX;
     while Instant::now() < deadline {
-        let known = client::answer(FAILED, client.domain_outages(by_name(DOMAIN))).await?;
-        if !known.outages.is_empty() {
+        if has_outage(client, is_wanted).await? {
             return Ok(());
         }
         sleep(Duration::from_millis(200)).await;
     }
-    Err(Failure::new(
-        FAILED,
-        "the nodes have not noticed that the customer's server is down",
-    )
-    .exit(Exit::Unreachable))
+    let why = format!("the nodes have not noticed that the customer's server {state}");
+    Err(Failure::new(FAILED, why).exit(Exit::Unreachable))
 }
 
 /// The generated passwords are thrown away, because visitors sign in by link.

@@ -87,7 +87,7 @@ impl From<Summary> for Domain {
         let problems = domain.state.problems.iter().map(|problem| DomainProblem {
             kind: problem.kind.word().to_owned(),
             since: time(problem.since),
-            what: problem.kind.what(holdfast_cluster::now()),
+            what: problem.kind.what(holdfast_cluster::now()).to_string(),
             fix: error::fix(&problem.kind, &domain.name),
         });
         Self {

@@ -3,7 +3,7 @@
 use askama::Template;
 use holdfast_ledger::{Disposal, KvError, KvRead, State, query};
 use holdfast_mail::{Domain, MessageId};
-use holdfast_operations::mail_search;
+use holdfast_operations::mail_search::Search;
 
 use super::Action;
 use crate::console::session::SignedIn;
@@ -56,10 +56,10 @@ impl Button {
         if who.may_act().is_err() {
             return Ok(buttons);
         }
-        let places = mail_search::places(view, id)?;
-        for rows in places.chunk_by(|a, b| a.0 == b.0) {
-            let domain = &rows[0].0;
-            let states = Vec::from_iter(rows.iter().map(|(_, mail)| mail.state));
+        let places = Search::open_for_operator().message_rows(view, id)?;
+        for rows in places.chunk_by(|a, b| a.domain == b.domain) {
+            let domain = &rows[0].domain;
+            let states = Vec::from_iter(rows.iter().map(|row| row.state));
             for action in fitting(view, id, domain, &states)? {
                 let mut button = Self::new(who, action);
                 button.message = Some(id);

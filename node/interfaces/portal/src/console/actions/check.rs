@@ -1,10 +1,11 @@
 //! The result of checking a domain's DNS and its primary from all nodes.
 
+use std::collections::BTreeSet;
+
 use askama::Template;
 use holdfast_context::Cluster;
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::Weight;
-use holdfast_mail::released::without_error_numbers;
 use holdfast_operations::domains::names;
 use holdfast_operations::domains::setup::restored;
 
@@ -19,6 +20,8 @@ struct Page {
     frame: Frame,
     name: String,
     back: String,
+    /// The nodes that have checked.
+    checkers: BTreeSet<String>,
     /// The nodes that did not check, each with its reason.
     silent: Vec<(String, String)>,
     /// The gravest first.
@@ -28,7 +31,7 @@ struct Page {
 struct Row {
     colour: &'static str,
     weight: &'static str,
-    nodes: String,
+    nodes: Vec<String>,
     what: Prose,
     fix: Option<Prose>,
 }
@@ -36,7 +39,8 @@ struct Row {
 pub(super) async fn show(cluster: &Cluster, who: &SignedIn, domain: &Domain) -> Answer {
     let record = names::current_record(cluster, domain.as_str()).await?;
     let found = restored::check(cluster, &record).await?;
-    let prose = |text: &str| Prose::with_commands(&sentence(&without_error_numbers(text)));
+    let prose = |text: &str| Prose::with_commands(sentence(text));
+    let checkers = BTreeSet::from_iter(found.findings.values().flatten().cloned());
     let rows = found.findings.into_iter().map(|(finding, nodes)| {
         let (colour, weight) = match finding.weight {
             Weight::Fault => ("red", "Fault"),
@@ -46,7 +50,7 @@ pub(super) async fn show(cluster: &Cluster, who: &SignedIn, domain: &Domain) -> 
         Row {
             colour,
             weight,
-            nodes: nodes.join(", "),
+            nodes,
             what: prose(&finding.what),
             fix: (!finding.fix.is_empty()).then(|| prose(&finding.fix)),
         }
@@ -55,6 +59,7 @@ pub(super) async fn show(cluster: &Cluster, who: &SignedIn, domain: &Domain) -> 
         frame: Frame::of(who, "/domains"),
         name: domain.to_unicode().into_owned(),
         back: domain_page::link(domain.as_str()),
+        checkers,
         silent: found.silent,
         rows: rows.collect(),
     })

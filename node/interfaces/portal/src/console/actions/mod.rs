@@ -198,7 +198,7 @@ async fn dispose(
 
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
-pub(super) struct Named {
+pub(super) struct NameQuery {
     name: String,
 }
 
@@ -218,7 +218,7 @@ pub(super) async fn ask(
     State(console): State<Arc<Console>>,
     who: SignedIn,
     Path(verb): Path<String>,
-    Query(Named { name }): Query<Named>,
+    Query(NameQuery { name }): Query<NameQuery>,
 ) -> Answer {
     who.may_act()?;
     if verb == "end-pause" {

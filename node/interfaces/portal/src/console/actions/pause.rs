@@ -10,6 +10,7 @@ use holdfast_operations::domains::names;
 use crate::console::domain_page;
 use crate::console::page::{Answer, Frame, render};
 use crate::console::session::SignedIn;
+use crate::web::filters;
 
 const READ_AT_ONCE: usize = 1_000;
 
@@ -19,8 +20,8 @@ struct Question {
     frame: Frame,
     domain: Domain,
     by: Option<String>,
-    since: String,
-    until: String,
+    since: Timestamp,
+    until: Timestamp,
     back: String,
 }
 
@@ -33,8 +34,8 @@ pub(super) async fn ask(cluster: &Cluster, who: &SignedIn, name: &str) -> Answer
         Ok(Question {
             frame,
             by: changed_by(view, &domain, pause.since)?,
-            since: pause.since.minute(),
-            until: pause.until.minute(),
+            since: pause.since,
+            until: pause.until,
             back: domain_page::link(domain.as_str()),
             domain,
         })

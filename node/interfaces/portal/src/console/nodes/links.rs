@@ -5,6 +5,9 @@ use holdfast_reports::{BrokenLink, NodeStatus, percent};
 use super::watch::RoundTrips;
 use crate::console::page::sentence;
 
+/// From this share of lost packets on, in a million, a link is not green.
+const LOSSY_PER_MILLION: u32 = 10_000;
+
 pub(super) struct Link {
     /// The positions of the two nodes in the list.
     pub(super) ends: [usize; 2],
@@ -24,6 +27,8 @@ pub(super) enum LinkState {
     Broken,
     /// A node does not answer, or nothing is measured yet.
     Unknown,
+    /// It works, and loses packets.
+    Lossy,
     Working,
 }
 
@@ -50,15 +55,17 @@ impl Link {
             losses.extend(from.packet_loss.iter().filter(|loss| loss.to == to.name));
             measured.extend(round_trips.get(&(from.id, to.id)).copied());
         }
+        let loss = losses.into_iter().max_by_key(|loss| loss.per_million);
+        let is_lossy = loss.is_some_and(|loss| loss.per_million >= LOSSY_PER_MILLION);
         let (state, summary) = match measured.into_iter().min() {
             _ if !faults.is_empty() => (LinkState::Broken, "Broken".to_owned()),
             _ if !one.reachable || !other.reachable => (LinkState::Unknown, "No answer".to_owned()),
             None => (LinkState::Unknown, "Not measured".to_owned()),
+            Some(micros) if is_lossy => (LinkState::Lossy, milliseconds(micros)),
             Some(micros) => (LinkState::Working, milliseconds(micros)),
         };
-        let loss = losses.into_iter().max_by_key(|loss| loss.per_million);
         Self {
-            loss: loss.filter(|_| state == LinkState::Working).map(percent),
+            loss: loss.filter(|_| state >= LinkState::Lossy).map(percent),
             ends,
             state,
             names: format!("{} and {}", one.name, other.name),
@@ -71,6 +78,7 @@ impl Link {
         match self.state {
             LinkState::Broken => "red",
             LinkState::Unknown => "grey",
+            LinkState::Lossy => "yellow",
             LinkState::Working => "green",
         }
     }
@@ -123,5 +131,6 @@ mod tests {
         assert_eq!(links[0].faults, ["n3 cannot reach n2. Allow TCP."]);
         let losses = links.iter().filter_map(|link| link.loss.as_deref());
         assert_eq!(Vec::from_iter(losses), ["2.1 %"]);
+        assert_eq!(links[5].colour(), "yellow");
     }
 }

@@ -1,4 +1,4 @@
-//! Draws the nodes on a ring, with their links. The same facts stand beside the drawing as text.
+//! Draws the nodes on a ring, with their links. The page of each node has the same facts as text.
 
 use std::f64::consts::TAU;
 
@@ -22,9 +22,6 @@ const RADIUS_PER_NODE: usize = 17;
 /// With more nodes the round trips would cover each other. The pages of the nodes have them all.
 const FULLY_LABELLED_MAX: usize = 5;
 
-/// More links are listed only if they are broken.
-const LISTED_MAX: usize = 6;
-
 #[derive(Template)]
 #[template(path = "console/map.html")]
 pub(in crate::console) struct Map {
@@ -32,7 +29,8 @@ pub(in crate::console) struct Map {
     boxes: Vec<NodeBox>,
     lines: Vec<Line>,
     verdict: String,
-    links: Vec<Link>,
+    /// Then the list of problems names the link, and the verdict is only for screen readers.
+    has_broken_link: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -67,7 +65,7 @@ impl Map {
     fn draw(mut nodes: Vec<NodeStatus>, round_trips: &RoundTrips) -> Self {
         nodes.sort_by_key(|node| (node.region.clone(), node.name.clone()));
         let points = ring(nodes.len());
-        let mut links = links::between(&nodes, round_trips);
+        let links = links::between(&nodes, round_trips);
         // Broken links are drawn last, above the others.
         let lines = Vec::from_iter(
             links
@@ -75,8 +73,6 @@ impl Map {
                 .rev()
                 .map(|link| Line::of(link, &nodes, &points)),
         );
-        let verdict = verdict(&links);
-        links.retain(|link| lines.len() <= LISTED_MAX || link.state == LinkState::Broken);
         Self {
             view_box: view_box(&points),
             boxes: nodes
@@ -85,8 +81,8 @@ impl Map {
                 .map(|(node, at)| NodeBox::of(node, at))
                 .collect(),
             lines,
-            verdict,
-            links,
+            verdict: verdict(&links),
+            has_broken_link: links.iter().any(|link| link.state == LinkState::Broken),
         }
     }
 }
@@ -119,6 +115,7 @@ impl Line {
             class: match link.state {
                 LinkState::Broken => "broken",
                 LinkState::Unknown => "unknown",
+                LinkState::Lossy => "lossy",
                 LinkState::Working => "working",
             },
             is_broken: link.state == LinkState::Broken,
@@ -126,7 +123,7 @@ impl Line {
                 x: from.x + (to.x - from.x) * percent / 100,
                 y: from.y + (to.y - from.y) * percent / 100,
             },
-            label: (has_room && link.state == LinkState::Working).then(|| link.summary.clone()),
+            label: (has_room && link.state >= LinkState::Lossy).then(|| link.summary.clone()),
         }
     }
 }
@@ -138,7 +135,10 @@ fn is_leader(node: &NodeStatus) -> bool {
 fn verdict(links: &[Link]) -> String {
     let number = |state| links.iter().filter(|link| link.state == state).count() as u64;
     match (number(LinkState::Broken), number(LinkState::Unknown)) {
-        (0, 0) => "All links work.".to_owned(),
+        (0, 0) => match number(LinkState::Lossy) {
+            0 => "All links work.".to_owned(),
+            lossy => format!("All links work, {lossy} with packet loss."),
+        },
         (0, unknown) => format!("{} not known to work.", count_is(unknown, "link")),
         (broken, _) => format!("{} broken.", count_is(broken, "link")),
     }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_link_among_nine_nodes_is_marked_and_named() {
+    fn a_broken_link_among_nine_nodes_is_marked() {
         let mut nodes = healthy(9);
         nodes[6].broken_links.push(BrokenLink {
             to: "n2".to_owned(),
@@ -210,10 +210,13 @@ mod tests {
             ..BrokenLink::default()
         });
         let map = Map::draw(nodes, &RoundTrips::new());
-        assert_eq!((map.lines.len(), map.links.len()), (36, 1));
+        assert_eq!(map.lines.len(), 36);
         assert_eq!(map.verdict, "1 link is broken.");
         let html = map.to_string();
         assert_eq!(html.matches("class=\"link broken\"").count(), 1);
-        assert!(html.contains("n7 cannot reach n2."), "{html}");
+        assert!(
+            !html.contains("n7 cannot reach n2"),
+            "that is a problem's text"
+        );
     }
 }

@@ -6,64 +6,34 @@ pub(super) mod page;
 mod state;
 mod watch;
 
-use std::collections::BTreeMap;
-
 use holdfast_cluster::now;
-use holdfast_mail::NodeId;
-use holdfast_mail::readable::{bytes, count, grouped};
+use holdfast_mail::readable::grouped;
+use holdfast_mail::{NodeId, Sentence};
 use holdfast_reports::NodeStatus;
 use holdfast_reports::faults::node::{BEHIND, DIVERGED, DRAINED, SILENT, faults};
 
 use super::Console;
-use super::page::{capital, encoded};
+use super::page::encoded;
 pub(super) use map::Map;
 use state::Words;
 use watch::Since;
 pub(super) use watch::Watch;
 
-pub(super) struct Region {
-    pub(super) name: String,
-    /// How many of its nodes answer.
-    pub(super) answering: String,
-    pub(super) nodes: Vec<Node>,
-}
-
 pub(super) struct Node {
     pub(super) status: NodeStatus,
-    pub(super) link: String,
-    pub(super) role: String,
     pub(super) words: Words,
-    /// Since when the node is silent, behind or drained. Empty in any other state.
-    pub(super) since: String,
-    /// This field and those below are known only if the node answers.
-    pub(super) lag: String,
-    pub(super) copies: String,
-    pub(super) disk_percent: u64,
-    pub(super) disk: String,
+    /// Since when the node is silent, behind or drained.
+    pub(super) since: Option<Sentence>,
 }
 
 pub(super) fn link(name: &str) -> String {
     format!("/nodes/{}", encoded(name))
 }
 
-pub(super) fn regions(console: &Console, nodes: &[NodeStatus]) -> Vec<Region> {
-    let mut by_region: BTreeMap<&str, Vec<&NodeStatus>> = BTreeMap::new();
-    for node in nodes {
-        by_region.entry(&node.region).or_default().push(node);
-    }
-    let region = |(name, nodes): (&str, Vec<&NodeStatus>)| Region {
-        name: name.to_owned(),
-        answering: format!(
-            "{} of {} up",
-            nodes.iter().filter(|node| node.reachable).count(),
-            count(nodes.len() as u64, "node")
-        ),
-        nodes: nodes
-            .into_iter()
-            .map(|node| Node::of(console, node))
-            .collect(),
-    };
-    by_region.into_iter().map(region).collect()
+pub(super) fn by_region(console: &Console, nodes: &[NodeStatus]) -> Vec<Node> {
+    let mut nodes = Vec::from_iter(nodes.iter().map(|node| Node::of(console, node)));
+    nodes.sort_by(|left, right| left.status.region.cmp(&right.status.region));
+    nodes
 }
 
 impl Node {
@@ -75,26 +45,29 @@ impl Node {
             Some(fault) if *fault == DRAINED => drained_since(console, node),
             _ => None,
         };
-        let used = node.disk_total_bytes.saturating_sub(node.disk_free_bytes);
         Self {
             status: node.clone(),
-            link: link(&node.name),
-            role: capital(&node.role),
             words: node.into(),
-            since: since.map(|it| it.to_string()).unwrap_or_default(),
-            lag: count(node.lag, "entry"),
-            copies: match node.bodies_missing {
-                0 if node.bodies_unchecked => "Checking".to_owned(),
-                0 => "Complete".to_owned(),
-                missing => format!("{} missing", grouped(missing)),
-            },
-            disk_percent: used.saturating_mul(100) / node.disk_total_bytes.max(1),
-            disk: format!(
-                "{} free of {}",
-                bytes(node.disk_free_bytes),
-                bytes(node.disk_total_bytes)
-            ),
+            since: since.map(Sentence::from),
         }
+    }
+
+    pub(super) fn link(&self) -> String {
+        link(&self.status.name)
+    }
+
+    pub(super) fn copies(&self) -> String {
+        match self.status.bodies_missing {
+            0 if self.status.bodies_unchecked => "Checking".to_owned(),
+            0 => "Complete".to_owned(),
+            missing => format!("{} missing", grouped(missing)),
+        }
+    }
+
+    pub(super) fn disk_percent(&self) -> u64 {
+        let total = self.status.disk_total_bytes;
+        let used = total.saturating_sub(self.status.disk_free_bytes);
+        used.saturating_mul(100) / total.max(1)
     }
 }
 

@@ -1,12 +1,13 @@
 //! The page of one node: its state and since when, its links, and its maintenance.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use holdfast_cluster::now;
-use holdfast_mail::{NodeId, Timestamp};
+use holdfast_mail::{NodeId, Sentence, Timestamp};
 use holdfast_operations::Error;
 use holdfast_operations::maintenance::drain;
 use holdfast_reports::faults::node::faults;
@@ -17,9 +18,10 @@ use super::watch::Since;
 use super::{Node, drained_since};
 use crate::console::actions::{Action, Button};
 use crate::console::markdown::Prose;
-use crate::console::page::{Answer, Frame, Refusal, lasting, render, sentence};
+use crate::console::page::{Answer, Frame, Refusal, render, sentence};
 use crate::console::session::SignedIn;
 use crate::console::{Console, findings, runbooks};
+use crate::web::filters;
 
 /// A smaller difference between two clocks can be an error of the measurement.
 const CLOCK_TOLERANCE_MS: u64 = 1_000;
@@ -32,19 +34,28 @@ const BLOCKS_LISTED_MAX: usize = 20;
 struct Page {
     frame: Frame,
     node: Node,
-    error: String,
     /// The runbook's name and title.
     runbook: Option<(&'static str, String)>,
     /// The node is drained, and the cluster can do without it.
     may_stop: bool,
     maintenance: String,
-    button: Button,
-    facts: Vec<(&'static str, String)>,
+    /// `None`: the cluster needs the node, so it cannot be drained.
+    button: Option<Button>,
+    drained_since: Option<Sentence>,
+    /// Since when the node is up to date, or behind.
+    condition_since: Sentence,
+    last_silence: Option<Timestamp>,
     links: Vec<Link>,
-    /// Each has a sentence and the server's reply.
-    blocks: Vec<(String, String)>,
+    /// The servers that take no mail from the node, below what they have in common.
+    blocks: Vec<(&'static str, Vec<Block>)>,
     blocks_more: usize,
     incidents: Vec<Prose>,
+}
+
+struct Block {
+    destination: String,
+    since: Sentence,
+    reply: String,
 }
 
 pub(in crate::console) async fn show(
@@ -57,35 +68,32 @@ pub(in crate::console) async fn show(
     let at = all.nodes.iter().position(|node| node.name == name);
     let at = at.ok_or_else(unknown)?;
     let status = &all.nodes[at];
-    let (may_stop, maintenance) = maintenance(&console, status).await.unwrap_or_else(|error| {
+    let advice = maintenance(&console, status).await;
+    let action = if status.drained {
+        Some(Action::Undrain(name.clone()))
+    } else {
+        advice.is_ok().then(|| Action::Drain(name.clone()))
+    };
+    let (may_stop, maintenance) = advice.unwrap_or_else(|error| {
         let why = sentence(error.brief());
         (false, format!("Do not stop {name} now. {why}"))
     });
     let mut links = links::between(&all.nodes, &console.watch.round_trips());
     links.retain(|link| link.ends.contains(&at));
     let incidents = all.incidents.iter().filter(|it| it.node == status.name);
-    let action = if status.drained {
-        Action::Undrain(name)
-    } else {
-        Action::Drain(name)
-    };
     let node = Node::of(&console, status);
     let alert = faults(status).next().and_then(|fault| fault.alert);
     render(&Page {
         frame: Frame::of(&who, "/"),
-        error: plain(&status.error),
         runbook: alert.map(|alert| (alert, runbooks::title(alert))),
         may_stop,
         maintenance,
-        button: Button::new(&who, action),
-        facts: facts(&console, &node, &who.node),
+        button: action.map(|action| Button::new(&who, action)),
+        drained_since: drained_since(&console, status).map(Sentence::from),
+        condition_since: console.watch.since(status, now()).into(),
+        last_silence: console.watch.last_silence(status.id),
         links,
-        blocks: status
-            .blocked
-            .iter()
-            .take(BLOCKS_LISTED_MAX)
-            .map(block)
-            .collect(),
+        blocks: blocks(&status.blocked),
         blocks_more: status.blocked.len().saturating_sub(BLOCKS_LISTED_MAX),
         incidents: incidents.map(|it| findings::in_words(&it.text)).collect(),
         node,
@@ -116,61 +124,31 @@ async fn maintenance(console: &Console, node: &NodeStatus) -> Result<(bool, Stri
     Ok((false, advice.to_owned()))
 }
 
-/// `observer` is the node that makes the page.
-fn facts(console: &Console, node: &Node, observer: &str) -> Vec<(&'static str, String)> {
-    let status = &node.status;
-    let mut facts = vec![
-        ("Region", status.region.clone()),
-        ("Role", node.role.clone()),
-        ("Name for senders", status.smtp_name.clone()),
-        ("Cluster address", status.cluster_address.clone()),
-    ];
-    facts.extend(drained_since(console, status).map(|since| ("Drained", since.to_string())));
-    if !status.reachable {
-        return facts;
+impl Page {
+    /// How far the node's clock is from that of the node that makes the page.
+    fn clock_difference(&self) -> Option<Duration> {
+        let difference = self.node.status.clock_ahead_ms.unsigned_abs();
+        (difference >= CLOCK_TOLERANCE_MS).then(|| Duration::from_millis(difference))
     }
-    let condition = if status.current {
-        "Up to date"
-    } else {
-        "Behind"
-    };
-    facts.extend([
-        (condition, console.watch.since(status, now()).to_string()),
-        ("Lag", node.lag.clone()),
-        ("Copies of mail", node.copies.clone()),
-        ("Disk", node.disk.clone()),
-        ("Version", status.version.clone()),
-    ]);
-    let silence = console.watch.last_silence(status.id);
-    facts.extend(silence.map(|until| ("Last without an answer", until.minute())));
-    let difference = status.clock_ahead_ms.unsigned_abs();
-    if difference >= CLOCK_TOLERANCE_MS {
-        let side = if status.clock_ahead_ms > 0 {
-            "ahead of"
-        } else {
-            "behind"
-        };
-        facts.push((
-            "Clock",
-            format!("{} {side} {observer}", lasting(difference)),
-        ));
+
+    fn certificate_end(&self) -> Option<Timestamp> {
+        let end_ms = self.node.status.certificate_ends_ms;
+        (end_ms > 0).then_some(Timestamp(end_ms))
     }
-    if status.certificate_ends_ms > 0 {
-        let end = Timestamp(status.certificate_ends_ms).minute();
-        facts.push(("Cluster certificate", format!("Valid until {end}")));
-    }
-    facts
 }
 
-fn block(at: &BlockedAt) -> (String, String) {
-    let what = if at.is_refused {
-        "refuses this node"
-    } else {
-        "cannot be reached from this node"
+fn blocks(all: &[BlockedAt]) -> Vec<(&'static str, Vec<Block>)> {
+    let block = |at: &BlockedAt| Block {
+        destination: plain(&at.destination),
+        since: Since::Exactly(Timestamp(at.since_ms)).into(),
+        reply: plain(&at.why),
     };
-    let since = Since::Exactly(Timestamp(at.since_ms));
-    (
-        format!("{} {what}. {since}.", plain(&at.destination)),
-        plain(&at.why),
-    )
+    let listed = |is_refused| {
+        let listed = all.iter().take(BLOCKS_LISTED_MAX);
+        Vec::from_iter(listed.filter(|at| at.is_refused == is_refused).map(block))
+    };
+    vec![
+        ("These servers refuse this node", listed(true)),
+        ("This node cannot reach these servers", listed(false)),
+    ]
 }

@@ -3,13 +3,12 @@
 //! The cluster stores neither. So a node knows only what it has seen since its own start, and says so.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use holdfast_cluster::membership::Fitness;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Sentence, Timestamp};
 use holdfast_reports::NodeStatus;
 use holdfast_system::ticker::Ticker;
 use parking_lot::Mutex;
@@ -25,10 +24,10 @@ const GAP_MAX: Duration = Duration::from_secs(60);
 pub(super) type RoundTrips = BTreeMap<(u64, u64), u64>;
 
 #[derive(Default)]
-pub(in crate::console) struct Watch(Mutex<Seen>);
+pub(in crate::console) struct Watch(Mutex<Observations>);
 
 #[derive(Default)]
-struct Seen {
+struct Observations {
     at: Option<Timestamp>,
     nodes: BTreeMap<u64, (Condition, Since)>,
     /// When each node last gave no answer.
@@ -104,7 +103,7 @@ impl Condition {
     }
 }
 
-impl Seen {
+impl Observations {
     fn record(&mut self, now: Timestamp, conditions: &[(u64, Condition)], round_trips: RoundTrips) {
         let nodes = conditions.iter();
         let nodes = nodes.map(|&(id, condition)| (id, (condition, self.since(id, condition, now))));
@@ -126,11 +125,11 @@ impl Seen {
     }
 }
 
-impl fmt::Display for Since {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Exactly(at) => write!(f, "Since {} ({})", at.minute(), age(at.0)),
-            Self::AtLeast(at) => write!(f, "Since {} or earlier", at.minute()),
+impl From<Since> for Sentence {
+    fn from(since: Since) -> Self {
+        match since {
+            Since::Exactly(at) => Self::from("Since ") + at + format!(" ({})", age(at.0)),
+            Since::AtLeast(at) => Self::from("Since ") + at + " or earlier",
         }
     }
 }
@@ -141,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_beginning_is_exact_only_if_this_node_has_seen_it() {
-        let mut seen = Seen::default();
+        let mut seen = Observations::default();
         let at = |second: u64| Timestamp(second * 1_000);
         for (second, condition, since) in [
             (10, Condition::Silent, Since::AtLeast(at(10))),

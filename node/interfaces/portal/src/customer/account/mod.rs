@@ -15,8 +15,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_cluster::now;
-use holdfast_ledger::customers::account::{Account, AccountChange, Scopes};
+use holdfast_ledger::customers::account::{AccessToken, Account, AccountChange, Scopes};
 use holdfast_ledger::{Command, level, query};
+use holdfast_mail::Timestamp;
 use holdfast_operations::accounts::{
     Attempt, Enrolment, Interface, NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN, code_fits,
 };
@@ -26,16 +27,10 @@ use qrcode::render::svg;
 use super::session::{Posted, SignedIn};
 use crate::Portal;
 use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 
 /// The longest life of a token that a customer makes.
 const TOKEN_DAYS_MAX: u64 = 366;
-
-struct TokenLine {
-    id: String,
-    label: String,
-    scopes: String,
-    expires: String,
-}
 
 #[derive(Template)]
 #[template(path = "customer/account/account.html")]
@@ -47,8 +42,9 @@ struct Page {
     has_new_password: bool,
     /// It is shown after a new password, because a thief may have set it.
     recovery_address: Option<String>,
-    signed_in: String,
-    tokens: Vec<TokenLine>,
+    signed_in_at: Option<Timestamp>,
+    signed_in_from: String,
+    tokens: Vec<AccessToken>,
     /// The result of the last form.
     notice: &'static str,
     /// A new token. It is shown only once.
@@ -72,24 +68,15 @@ pub(crate) struct Parameters {
 
 impl Page {
     fn of(who: &SignedIn, account: &Account) -> Self {
-        let tokens = account.tokens.iter().map(|token| TokenLine {
-            id: token.name(),
-            label: token.label.clone(),
-            scopes: token.scopes.names().collect::<Vec<_>>().join(", "),
-            expires: token
-                .expires_at
-                .map_or_else(|| "never".to_owned(), |at| at.minute()),
-        });
         Self {
             frame: Frame::of(who, "", "account"),
             has_new_password: false,
             recovery_address: account.reset_address.clone(),
             is_linked: who.session.link.is_some(),
             has_totp: account.second_factor.is_some(),
-            signed_in: account.signed_in_at.map_or_else(String::new, |at| {
-                format!("{} from {}", at.minute(), account.signed_in_from)
-            }),
-            tokens: tokens.collect(),
+            signed_in_at: account.signed_in_at,
+            signed_in_from: account.signed_in_from.clone(),
+            tokens: account.tokens.clone(),
             notice: "",
             new_token: String::new(),
             offer: None,

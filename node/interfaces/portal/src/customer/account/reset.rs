@@ -1,6 +1,7 @@
 //! The pages of "Forgot password". Only a POST uses a link up, because mail scanners open links.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Query, State};
@@ -14,7 +15,8 @@ use holdfast_operations::accounts::{NotSignedIn, PASSWORD_OCTETS_MIN};
 
 use super::{new_password, sign_in};
 use crate::customer::session::Fields;
-use crate::page::{Frame, Problem, render, span_in_words};
+use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 use crate::{Client, Portal};
 
 #[derive(Clone, Copy)]
@@ -30,7 +32,7 @@ enum Stage {
 struct ForgotPage {
     frame: Frame,
     stage: Stage,
-    link_time: String,
+    link_time: Duration,
 }
 
 #[derive(Template)]
@@ -113,7 +115,7 @@ fn forgot_page(stage: Stage) -> Result<Response, Problem> {
     render(&ForgotPage {
         frame: Frame::anonymous(),
         stage,
-        link_time: span_in_words(LINK_TIME),
+        link_time: LINK_TIME,
     })
 }
 

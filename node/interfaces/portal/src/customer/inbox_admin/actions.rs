@@ -10,17 +10,17 @@ use holdfast_ledger::customers::inbox::{
 };
 use holdfast_ledger::{Command, Refusal, query};
 use holdfast_mail::Domain;
-use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Whom};
-use holdfast_operations::people::Roster;
+use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Whom, handout};
+use holdfast_operations::people::{Roster, typed_mailboxes};
 
 use super::list::{self, Page};
 use super::table::Filter;
-use super::{Refused, links, mailboxes, people, redirect, sheet, some_of};
+use super::{Refused, mailboxes, people, redirect, sheet, some_of};
 use crate::Portal;
 use crate::costs::INBOXES;
 use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted, SignedIn};
-use crate::page::{Frame, Problem, for_customers, render};
+use crate::page::{Frame, Problem, render};
 use crate::web::Reservation;
 
 /// Inboxes that a sentence names.
@@ -126,13 +126,13 @@ impl Action<'_> {
                 name,
             },
             "aliases" if name.len() <= NAME_OCTETS_MAX => Command::SetAliases {
-                aliases: mailboxes::typed(&domain, fields.get("aliases"), ALIASES_MAX)?,
+                aliases: typed_mailboxes(&domain, fields.get("aliases"), ALIASES_MAX)?,
                 domain,
                 name,
             },
             _ => return Err(Problem::Wrong("the form names no action".to_owned())),
         };
-        links::change(self.portal, &person, self.domain, command).await?;
+        handout::change(&self.portal.cluster, &person, self.domain, command).await?;
         Ok(redirect(self.domain, &format!("?done={verb}")))
     }
 
@@ -170,7 +170,8 @@ impl Action<'_> {
             return self.ask_before_adding(&strangers);
         }
         let person = self.who.person();
-        let links = links::make(self.portal, &person, self.domain, &names, lifetime).await?;
+        let (cluster, url) = (&self.portal.cluster, &self.portal.url);
+        let links = handout::make(cluster, url, &person, self.domain, &names, lifetime).await?;
         match handout {
             Handout::Sheet => {
                 let sign_in_url = inbox_links::sign_in_url(&self.portal.url);
@@ -188,8 +189,8 @@ impl Action<'_> {
             frame: self.frame(),
             title: format!("Add {} to your list?", people(strangers.len() as u64)),
             sentences: vec![
-                format!("Not in your list of people: {named}."),
-                effect.to_owned(),
+                format!("Not in your list of people: {named}.").into(),
+                effect.into(),
             ],
             messages: Vec::new(),
             path: "inboxes",
@@ -210,7 +211,7 @@ impl Action<'_> {
         }
         let mut page = self.page().await?;
         for (why, names) in &left_out {
-            let (names, why) = (some_of(names, NAMED_MAX), for_customers(why));
+            let names = some_of(names, NAMED_MAX);
             page.not_mailed
                 .push(format!("Not mailed for {names}: {why}."));
         }
@@ -237,7 +238,7 @@ impl Action<'_> {
         render(&Question {
             frame: self.frame(),
             title: format!("Mail a link to {waiting}?"),
-            sentences: vec![effect.to_owned()],
+            sentences: vec![effect.into()],
             messages: Vec::new(),
             path: "inboxes",
             fields: self.fields.again(&[("do", "again".to_owned())]),
@@ -254,9 +255,9 @@ impl Action<'_> {
                 people(number)
             ),
         };
-        let mut sentences = vec![effect, ending.afterwards.to_owned()];
+        let mut sentences = vec![effect.into(), ending.afterwards.into()];
         if query::issuer(&self.portal.cluster.view(), self.domain)?.is_some() {
-            sentences.push(ending.with_issuer.to_owned());
+            sentences.push(ending.with_issuer.into());
         }
         render(&Question {
             frame: self.frame(),

@@ -12,7 +12,8 @@ use holdfast_operations::people::{Group, GroupForm, Roster, local_part};
 use super::pager::{PAGE_ROWS, Pager};
 use super::{Admin, Refused, changed_meanwhile, redirect, some_of, version_of};
 use crate::customer::session::Posted;
-use crate::page::{Frame, Problem, count, render, with_parameter};
+use crate::page::{Frame, Problem, render, with_parameter};
+use crate::web::filters;
 
 /// The members that a row names.
 const MEMBERS_SHOWN: usize = 5;
@@ -31,7 +32,7 @@ pub(super) struct Parameters {
 struct List {
     frame: Frame,
     result: &'static str,
-    heading: String,
+    total: u64,
     rows: Vec<Row>,
     pager: Pager,
 }
@@ -91,7 +92,7 @@ pub(super) async fn list(
             "remove" => "The group is removed.",
             _ => "",
         },
-        heading: count(groups.len() as u64, "group"),
+        total: groups.len() as u64,
         rows: Vec::from_iter(groups.iter().skip(pager.skipped).take(PAGE_ROWS).map(row)),
         pager,
     })

@@ -10,10 +10,14 @@ use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_context::history::{LINK_MADE, LINK_USED, READ};
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_operations::inbox_links::VISITOR;
+use holdfast_operations::mail_search::{Rights, Search};
+use tokio::time::Instant;
 
+use crate::Portal;
 use crate::customer::session::SignedIn;
 use crate::page::{Frame, Problem, count, render};
-use crate::{Portal, search};
+use crate::reading::HEADERS_TIME_MAX;
+use crate::web::filters;
 
 const PAGE_LINES: usize = 50;
 
@@ -34,7 +38,7 @@ struct Page {
     /// A node does not answer, or has lost entries.
     has_gap: bool,
     /// Entries before this time were deleted for lack of room.
-    pruned_until: Option<String>,
+    pruned_until: Option<Timestamp>,
     /// Where the next page begins.
     older: Option<u64>,
 }
@@ -47,7 +51,7 @@ pub(super) struct Position {
 }
 
 struct Line {
-    at: String,
+    at: Timestamp,
     by: String,
     from: String,
     what: String,
@@ -90,19 +94,26 @@ pub(super) async fn show(
     found.sort_by_key(|it| std::cmp::Reverse(it.at_ms));
     let (mut lines, older) = first_page(&found, has_older);
     let ids = BTreeSet::from_iter(lines.iter().filter_map(|line| line.message));
-    let rows = search::rows::rows(&portal.cluster.view(), &record.name, &Vec::from_iter(ids))?;
-    for (row, summary) in search::rows::with_summaries(&portal, rows).await? {
-        for line in lines
-            .iter_mut()
-            .filter(|line| line.message == Some(row.id()))
-        {
-            line.subject = Some(summary.subject.clone());
+    let rights = Rights::account(&portal.cluster.view(), &record.name, &who.session.account)?;
+    let search = Search::all(rights);
+    let until = Instant::now() + HEADERS_TIME_MAX;
+    for id in ids {
+        let Some(mut row) = search
+            .message_rows(&portal.cluster.view(), id)?
+            .into_iter()
+            .next()
+        else {
+            continue;
+        };
+        row.read_summary(&portal.cluster, until).await?;
+        for line in lines.iter_mut().filter(|line| line.message == Some(id)) {
+            line.subject = Some(row.summary().subject.clone());
         }
     }
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "inboxes"),
         has_gap,
-        pruned_until: (cut_ms > record.created_at.0).then(|| Timestamp(cut_ms).minute()),
+        pruned_until: (cut_ms > record.created_at.0).then_some(Timestamp(cut_ms)),
         older,
         lines,
     })
@@ -156,7 +167,7 @@ fn line(events: &[TraceEvent]) -> Option<Line> {
     };
     inboxes.sort();
     Some(Line {
-        at: Timestamp(event.at_ms).minute(),
+        at: Timestamp(event.at_ms),
         what: match event.kind.as_str() {
             READ => format!("Read {}", event.text),
             LINK_MADE => format!("Made {links}"),

@@ -8,7 +8,7 @@ use super::source::Source;
 use super::{Admin, Refused, people, redirect, some_of};
 use crate::customer::session::{Fields, Posted};
 use crate::page::{Frame, Problem, count, grouped, render};
-use crate::web::Reservation;
+use crate::web::{Reservation, filters};
 
 /// The missing people that the first sentence names.
 const NAMED_MAX: usize = 10;

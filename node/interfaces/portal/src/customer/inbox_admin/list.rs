@@ -23,7 +23,7 @@ use crate::Portal;
 use crate::costs::INBOXES;
 use crate::customer::session::SignedIn;
 use crate::page::{Frame, Problem, count, count_is, render, span_in_words};
-use crate::web::Reservation;
+use crate::web::{Reservation, filters};
 
 /// The minutes of an outage after which the form offers to mail links. 0: never.
 const WAITS: [u64; 6] = [0, 15, 30, 60, 120, 240];

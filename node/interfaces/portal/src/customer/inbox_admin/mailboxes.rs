@@ -6,8 +6,8 @@ use holdfast_decoder::lists::Uploaded;
 use holdfast_ledger::customers::inbox::{INBOXES_MAX, Inbox, LinkState, is_name};
 use holdfast_ledger::{KvError, KvRead, Seq, State, query};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_operations::mail_search;
-use holdfast_operations::people::{local_part, mailbox};
+use holdfast_operations::mail_search::{MailFilter, MailRow, Rights, Search};
+use holdfast_operations::people::{local_part, typed_mailboxes};
 
 use crate::page::Problem;
 use crate::web::{Reservation, bulk};
@@ -15,7 +15,7 @@ use crate::web::{Reservation, bulk};
 /// The newest queued messages whose recipients are proposed.
 const PROPOSED_FROM: usize = 5_000;
 
-/// Parses mailboxes as [`typed`] does. A pasted table goes through the parser for files of recipients first.
+/// Parses mailboxes as [`typed_mailboxes`] does. A pasted table goes through the parser for files of recipients first.
 pub(super) async fn pasted(
     memory: &Reservation,
     domain: &Domain,
@@ -24,7 +24,7 @@ pub(super) async fn pasted(
 ) -> Result<Vec<String>, Problem> {
     let is_table = text.contains('@') && text.lines().any(|line| line.contains([',', ';', '\t']));
     if !is_table {
-        return typed(domain, text, most);
+        return Ok(typed_mailboxes(domain, text, most)?);
     }
     let job = Uploaded {
         domain: domain.to_string(),
@@ -34,34 +34,8 @@ pub(super) async fn pasted(
         .await?
         .answer
         .map_err(Problem::Wrong)?;
-    typed(domain, &Vec::from_iter(found.names).join("\n"), most)
-}
-
-/// The local parts in what a person has typed, each once.
-pub(crate) fn typed(domain: &Domain, text: &str, most: usize) -> Result<Vec<String>, Problem> {
-    let mut names = Vec::new();
-    let mut seen = BTreeSet::new();
-    for entry in text.split(['\n', '\r', ',', ';', '\t']) {
-        // In `Kim Lee <kim@example.org>`, only the address counts. `Kim Lee` alone is an error, not two mailboxes.
-        let words = match entry.trim() {
-            "" => Vec::new(),
-            name if !name.contains('@') => vec![name],
-            _ => entry
-                .split([' ', '<', '>'])
-                .filter(|it| it.contains('@'))
-                .collect(),
-        };
-        for word in words {
-            let name = mailbox(domain, word)?;
-            names.extend(seen.insert(name.clone()).then_some(name));
-            if names.len() > most {
-                return Err(Problem::Wrong(format!(
-                    "name at most {most} mailboxes here"
-                )));
-            }
-        }
-    }
-    Ok(names)
+    let names = Vec::from_iter(found.names).join("\n");
+    Ok(typed_mailboxes(domain, &names, most)?)
 }
 
 /// Which mailboxes are proposed.
@@ -124,6 +98,7 @@ fn recipients(
     );
     let mut names = if all { listed.clone() } else { BTreeSet::new() };
     let states = [State::Queued, State::Refused];
+    let search = Search::new(Rights::operator(), MailFilter::in_states(states));
     for seq in query::positions(
         view,
         domain,
@@ -131,11 +106,12 @@ fn recipients(
         Seq(u64::MAX),
         if all { 0 } else { PROPOSED_FROM },
     )? {
-        for to in mail_search::at(view, domain, &states, seq)?
+        for to in search
+            .rows_at(view, domain, seq)?
             .iter()
-            .flat_map(|it| it.recipients())
+            .flat_map(MailRow::addresses)
         {
-            let Some(name) = local_part(domain, &to) else {
+            let Some(name) = local_part(domain, to) else {
                 continue;
             };
             let base = name
@@ -170,27 +146,4 @@ fn recipients(
         }
     }
     Ok(names.into_iter().take(INBOXES_MAX).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mailboxes_are_read_as_people_type_them_and_only_of_the_own_domain() {
-        let domain = Domain::parse("example.org").unwrap();
-        let read = |text| typed(&domain, text, 5).map_err(|it| it.text());
-        let text = "Joe\r\n\r\nKim Lee <KIM@Example.org>; sales, joe,postmaster";
-        assert_eq!(read(text).unwrap(), ["joe", "kim", "sales", "postmaster"]);
-        for text in [
-            "eve@other.org",
-            "joe@pc.example.org",
-            "*",
-            "\"a b\"",
-            "anna smith",
-            "a,b,c,d,e,f",
-        ] {
-            assert!(read(text).is_err(), "{text}");
-        }
-    }
 }

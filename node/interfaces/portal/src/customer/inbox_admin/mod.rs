@@ -7,7 +7,7 @@
 //! | `person.rs`, `groups.rs` | the forms for one person, and for one group |
 //! | `import.rs`, `source.rs` | people from a file, and from the domain's source |
 //! | `waiting.rs` | the private addresses of an account that has left |
-//! | `links.rs`, `sheet.rs` | links to hand out, and the page and the file with them |
+//! | `sheet.rs` | the page and the file with links to hand out |
 //! | `validity.rs` | until when a link is said to be valid |
 //! | `mailboxes.rs` | which mailboxes a person means, and which are proposed |
 //! | `history.rs` | who has used a link, and who has read what |
@@ -16,9 +16,8 @@ mod actions;
 mod groups;
 mod history;
 mod import;
-pub(crate) mod links;
 mod list;
-pub(crate) mod mailboxes;
+mod mailboxes;
 mod pager;
 mod person;
 mod sheet;
@@ -45,7 +44,7 @@ use crate::Portal;
 use crate::costs::{
     FORM, HISTORY, INBOXES, INBOXES_FORM, LINKS_FORM, PAGE, PEOPLE_FORM, PEOPLE_TABLE,
 };
-use crate::page::{Frame, Problem, for_customers, grouped, render};
+use crate::page::{Frame, Problem, grouped, render};
 use crate::web::Routes;
 
 /// The routes below `/d/DOMAIN`.
@@ -154,7 +153,7 @@ impl Refused {
         match problem {
             Problem::Wrong(_) | Problem::BadQuery(_) | Problem::Unable(_) => Ok(Self {
                 status: problem.status(),
-                text: for_customers(&problem.text()),
+                text: problem.text(),
             }),
             other => Err(other),
         }

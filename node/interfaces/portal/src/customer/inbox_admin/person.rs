@@ -14,6 +14,7 @@ use super::validity::Validity;
 use super::{Admin, Refused, changed_meanwhile, redirect, version_of};
 use crate::customer::session::{Fields, Posted};
 use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]

@@ -12,6 +12,7 @@ use qrcode::QrCode;
 use qrcode::render::svg;
 
 use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 
 /// The limit for one page, because each link needs a QR code.
 pub(super) const PRINTED_LINKS_MAX: usize = 500;

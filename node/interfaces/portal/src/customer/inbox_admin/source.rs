@@ -2,13 +2,14 @@
 
 use axum::response::Response;
 use holdfast_ledger::{KvError, KvRead, level, query};
+use holdfast_mail::released::without_error_numbers;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::recipient_source::shown_url;
 
 use super::{Admin, people, redirect};
 use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted};
-use crate::page::{Problem, for_customers, render};
+use crate::page::{Problem, render};
 
 pub(super) struct Source {
     pub(super) url: String,
@@ -47,8 +48,8 @@ impl Source {
             feed: feed.map(|feed| Feed {
                 fed_at: (feed.fed_at_ms > 0).then_some(Timestamp(feed.fed_at_ms)),
                 fault: match &record.failure {
-                    Some((_, why)) if feed.error.is_empty() => for_customers(why),
-                    _ => for_customers(&feed.error),
+                    Some((_, why)) if feed.error.is_empty() => without_error_numbers(why),
+                    _ => without_error_numbers(&feed.error),
                 },
                 missing: feed.missing,
             }),
@@ -77,7 +78,7 @@ fn ask_before_removal(admin: &Admin, fields: &Fields) -> Result<Response, Proble
     render(&Question {
         frame: admin.frame(),
         title: format!("Remove {missing}?"),
-        sentences: vec![effect.to_owned()],
+        sentences: vec![effect.into()],
         messages: Vec::new(),
         path: "inboxes/source",
         fields: fields.again(&[("do", "follow".to_owned())]),

@@ -8,7 +8,7 @@ use holdfast_message::shown;
 
 use super::pager::{PAGE_ROWS, Pager, rows_before};
 use super::some_of;
-use crate::page::{grouped, with_parameter};
+use crate::page::with_parameter;
 
 /// The aliases and groups that a row names. The person's page has all.
 const ADDRESSES_SHOWN: usize = 3;
@@ -92,10 +92,6 @@ impl Count {
             offset += number;
         }
         counts
-    }
-
-    pub(super) fn text(&self) -> String {
-        grouped(self.number)
     }
 }
 

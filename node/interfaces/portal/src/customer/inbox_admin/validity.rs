@@ -1,7 +1,5 @@
 //! Until when a link is said to be valid. All pages name the same time: the earliest at which the link can expire.
 
-use std::fmt;
-
 use holdfast_ledger::customers::inbox::{AWAY_LINGERS, KEY_TIME_MAX, Key};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Domain, Timestamp};
@@ -34,16 +32,6 @@ impl Validity {
 /// In an outage, `end` assumes that the server stays down. But the server can be back at any moment.
 fn earliest_end(expires_at: Timestamp, end: Timestamp, now: Timestamp) -> Timestamp {
     expires_at.max(end.min(now.plus(AWAY_LINGERS)))
-}
-
-impl fmt::Display for Validity {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "until {}", self.until.minute())?;
-        if self.may_last_longer {
-            out.write_str(", or longer while your server is down")?;
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -5,38 +5,21 @@ use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_ledger::customers::allowance::{Allowance, Bound};
-use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, Silence, level, query};
-use holdfast_mail::{Domain, MessageId, Timestamp};
-use holdfast_operations::Person;
-use holdfast_operations::mail_action::{self, Action, Done, Selection};
-use holdfast_operations::mail_search::{State as MailState, Wanted};
+use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, KvRead, Silence, level, query};
+use holdfast_mail::{Domain, MessageId, Sentence, Timestamp};
+use holdfast_operations::mail_action::by_customer::{self, disposal, message_ids};
+use holdfast_operations::mail_action::{Action, ActionResult, Selection};
+use holdfast_operations::mail_search::{
+    MailFilter, MailRow, Order, Rights, Search, State as MailState,
+};
+use tokio::time::Instant;
 
-use super::line::Note;
-use super::{Line, List, Parameters};
+use super::{List, Note, Parameters};
+use crate::Portal;
 use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted};
 use crate::page::{Frame, Problem, count, count_is, moment, render};
-use crate::search::blind_copies::BlindCopies;
-use crate::search::rows::Row;
-use crate::{Portal, search};
-
-/// What customers may do with their mail, each with its word in forms and in the API.
-pub(crate) const VERBS: [&str; 9] = [
-    "hold",
-    "release",
-    "delete",
-    "undelete",
-    "requeue",
-    "bounce",
-    "redeliver",
-    "dismiss",
-    "purge",
-];
-
-pub(crate) fn disposal(verb: &str) -> Option<Disposal> {
-    mail_action::named(verb).filter(|_| VERBS.contains(&verb))
-}
+use crate::reading::HEADERS_TIME_MAX;
 
 pub(super) struct Button {
     pub(super) verb: &'static str,
@@ -66,15 +49,6 @@ pub(super) fn buttons(state: MailState, has_missed: bool, may_purge: bool) -> Ve
     let purge =
         (may_purge && MailState::UNDELIVERED.contains(&state)).then_some(&("purge", "Purge"));
     offered.iter().chain(purge).map(button).collect()
-}
-
-/// A stolen password must not be enough to destroy mail at once. So a customer may purge only while the domain's
-/// finished mail is at its storage limit.
-pub(super) fn may_purge(portal: &Portal, domain: &Domain) -> Result<bool, KvError> {
-    let view = portal.cluster.view();
-    let reached = Allowance::of(&view, domain)?
-        .reached(&query::policy(&view, domain)?, portal.cluster.time());
-    Ok(reached.contains(&Bound::FinishedMail))
 }
 
 /// The result of an action, on the page that follows it.
@@ -146,7 +120,7 @@ struct Form<'a> {
     /// `/d/DOMAIN`
     base: String,
     list: List,
-    blind_copies: BlindCopies,
+    rights: Rights,
     verb: &'a str,
     how: Disposal,
 }
@@ -164,11 +138,7 @@ pub(crate) async fn post(
         portal: &portal,
         posted: &posted,
         base: format!("/d/{}", domain.own_name()),
-        blind_copies: BlindCopies::of(
-            &portal.cluster.view(),
-            &domain,
-            &posted.who.session.account,
-        )?,
+        rights: Rights::account(&portal.cluster.view(), &domain, &posted.who.session.account)?,
         domain,
         list: List::of(fields.get("state"), fields.get("missed"), fields.get("q"))?,
         verb,
@@ -182,7 +152,7 @@ pub(crate) async fn post(
     if given.is_empty() {
         return Ok(Redirect::to(&format!("{}/{}", form.base, form.list.path())).into_response());
     }
-    let ids = message_ids(given.into_iter())?;
+    let ids = message_ids(&given)?;
     if fields.get("undo") == "yes" {
         let (verb, states) = opposite(form.how).ok_or_else(no_action)?;
         let how = disposal(verb).ok_or_else(no_action)?;
@@ -197,15 +167,9 @@ impl Form<'_> {
         let fields = &self.posted.fields;
         let state = self.list.state;
         self.portal.cluster.read_barrier().await;
-        if search::rows::fitting(&self.portal.cluster.view(), &self.domain, &ids)? < ids.len() {
-            let why = "the selected messages have too many recipients together. Select fewer";
-            return Err(Problem::Wrong(why.to_owned()));
-        }
-        let mut rows = search::rows::rows(&self.portal.cluster.view(), &self.domain, &ids)?;
-        self.blind_copies
-            .apply(&self.portal.cluster.view(), &mut rows)?;
-        let (rows, others): (Vec<Row>, Vec<Row>) =
-            rows.into_iter().partition(|row| row.state() == state);
+        let search = Search::all(self.rights.clone());
+        let rows = search.selected_rows(&self.portal.cluster.view(), &ids)?;
+        let (rows, others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.state == state);
         if rows.iter().any(|row| has_new_recipient(row, fields)) {
             return Err(Problem::Wrong(
                 "a selected message has more recipients in this list than the page showed. Go back and reload the page"
@@ -218,35 +182,31 @@ impl Form<'_> {
         if self.how == Disposal::Purge && fields.get("confirmed") != "yes" && !rows.is_empty() {
             let (yes, then) = consequence(self.how, state, &count(rows.len() as u64, "message"));
             let confirmed = [("confirmed", "yes".to_owned())];
-            return render(&self.question(
-                format!("{yes}?"),
-                vec![then.to_owned()],
-                yes,
-                &confirmed,
-            ));
+            return render(&self.question(format!("{yes}?"), vec![then.into()], yes, &confirmed));
         }
         // Offer no undo if it would also change other recipients of these messages.
         let can_undo = opposite(self.how)
-            .is_some_and(|(_, states)| others.iter().all(|row| !states.contains(&row.state())));
-        let ids: Vec<MessageId> = rows.iter().map(Row::id).collect();
+            .is_some_and(|(_, states)| others.iter().all(|row| !states.contains(&row.state)));
+        let ids: Vec<MessageId> = rows.iter().map(|row| row.id).collect();
         if ids.is_empty() {
-            return Ok(self.back(self.verb, &Done::default(), &[]));
+            return Ok(self.back(self.verb, &ActionResult::default(), &[]));
         }
         let selection = Selection::Ids(ids.clone());
         let done = self.run(self.how, &[state], selection, false).await?;
         Ok(self.back(self.verb, &done, if can_undo { &ids } else { &[] }))
     }
 
-    async fn ask_to_bounce(&self, rows: Vec<Row>) -> Result<Question, KvError> {
+    async fn ask_to_bounce(&self, rows: Vec<MailRow>) -> Result<Question, KvError> {
         let level = self.portal.cluster.level();
         let mut messages = Vec::new();
-        for (row, summary) in search::rows::with_summaries(self.portal, rows).await? {
-            let mut line = Line::of(&row, &summary);
-            line.notes = unnotified_by_hand(&row, level).into_iter().collect();
-            messages.push(line);
+        let until = Instant::now() + HEADERS_TIME_MAX;
+        for mut row in rows {
+            row.read_summary(&self.portal.cluster, until).await?;
+            let note = unnotified_by_hand(&self.portal.cluster.view(), &row, level)?;
+            messages.push((row, note));
         }
         let number = count(messages.len() as u64, "message");
-        let named: Vec<String> = messages.iter().map(|line| line.id.to_string()).collect();
+        let named: Vec<String> = messages.iter().map(|(row, _)| row.id.to_string()).collect();
         let afterwards = if level >= level::FATES {
             "The mail is then listed under Bounced, or under Dropped if its sender cannot be told."
         } else {
@@ -259,7 +219,7 @@ impl Form<'_> {
                 vec![format!(
                     "The senders are told that their mail was not delivered to these recipients. You cannot take that \
                      back. {afterwards}"
-                )],
+                ).into()],
                 format!("Bounce {number}"),
                 &[("confirmed", "yes".to_owned()), ("id", named.join(","))],
             )
@@ -295,10 +255,9 @@ impl Form<'_> {
         let (yes, then) = consequence(self.how, state, &count(found.messages, "message"));
         let what = state.word();
         let which = since.map(|at| {
-            format!(
-                "This is the mail that was {what} since {}, as far as it is still kept.",
-                at.minute()
-            )
+            Sentence::from(format!("This is the mail that was {what} since "))
+                + at
+                + ", as far as it is still kept."
         });
         let search = Some(&self.list.search).filter(|it| !it.is_empty());
         let search = search.map(|words| {
@@ -309,8 +268,8 @@ impl Form<'_> {
         });
         let sentences = which
             .into_iter()
-            .chain(search)
-            .chain([then.to_owned()])
+            .chain(search.map(Sentence::from))
+            .chain([then.into()])
             .collect();
         let seen = [
             ("shown", found.messages.to_string()),
@@ -325,24 +284,25 @@ impl Form<'_> {
         before: Timestamp,
     ) -> Result<Selection, KvError> {
         if self.list.search.is_empty() {
-            return Ok(Selection::Search(Wanted {
+            return Ok(Selection::Search(MailFilter {
                 ended_after: since,
                 ended_before: Some(before),
                 received_before: Some(before),
-                ..self.list.wanted()
+                ..self.list.filter()
             }));
         }
-        let states = [self.list.state];
-        let search = self
-            .list
-            .search(&self.domain, &states, self.blind_copies.clone());
+        let search =
+            Search::new(self.rights.clone(), self.list.filter()).with_words(&self.list.search);
+        let (cluster, domain) = (&self.portal.cluster, &self.domain);
         let mut ids = Vec::new();
         let mut next = None;
         loop {
-            let found = search.page(self.portal, next, DISPOSE_MAX).await?;
-            let rows = found.mail.iter().map(|(row, _)| row);
-            ids.extend(rows.filter(|row| row.received_at() < before).map(Row::id));
-            next = found.next;
+            let page = search
+                .page(cluster, domain, Order::NewestFirst, next, DISPOSE_MAX)
+                .await?;
+            let rows = page.rows.iter().filter(|row| row.received_at < before);
+            ids.extend(rows.map(|row| row.id));
+            next = page.next;
             if next.is_none() {
                 return Ok(Selection::Ids(ids));
             }
@@ -353,7 +313,7 @@ impl Form<'_> {
     fn question(
         &self,
         title: String,
-        sentences: Vec<String>,
+        sentences: Vec<Sentence>,
         yes: String,
         added: &[(&str, String)],
     ) -> Question {
@@ -375,18 +335,19 @@ impl Form<'_> {
         states: &[MailState],
         selection: Selection,
         dry_run: bool,
-    ) -> Result<Done, Problem> {
+    ) -> Result<ActionResult, Problem> {
         let person = self.posted.who.person();
         let action = Action {
-            how,
-            states: states.to_vec(),
-            by: person.who.clone(),
             dry_run,
+            ..Action::by_customer(&person, how, states)
         };
-        run(self.portal, &person, &self.domain, action, selection).await
+        let cluster = &self.portal.cluster;
+        let done = by_customer::run(cluster, &person, &action, &self.domain, selection).await;
+        self.portal.tallies.forget(&self.domain);
+        Ok(done?)
     }
 
-    fn back(&self, verb: &str, done: &Done, undo: &[MessageId]) -> Response {
+    fn back(&self, verb: &str, done: &ActionResult, undo: &[MessageId]) -> Response {
         let ids: Vec<String> = undo.iter().map(ToString::to_string).collect();
         let to = format!(
             "{}/{}&done={verb}&n={}&gone={}&ids={}",
@@ -440,71 +401,29 @@ fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'stat
 }
 
 /// Whether the row has a recipient that the page did not show.
-fn has_new_recipient(row: &Row, fields: &Fields) -> bool {
-    let seen = fields.get(&format!("to_{}", row.id()));
+fn has_new_recipient(row: &MailRow, fields: &Fields) -> bool {
+    let seen = fields.get(&format!("to_{}", row.id));
     let positions: Vec<u32> = seen.split('.').filter_map(|at| at.parse().ok()).collect();
-    !seen.is_empty() && row.positions().iter().any(|at| !positions.contains(at))
+    !seen.is_empty()
+        && row
+            .recipients
+            .iter()
+            .any(|to| !positions.contains(&to.index))
 }
 
-fn unnotified_by_hand(row: &Row, level: u32) -> Option<Note> {
-    let Row::Open(mail) = row else { return None };
-    let silence = |at: &u32| Silence::of(&mail.envelope, *at, Cause::ByHand, false, level);
-    let why = mail.row.pending.iter().find_map(silence)?;
-    Some(Note {
-        text: format!("The sender will not be told: {why}."),
+fn unnotified_by_hand(
+    view: &dyn KvRead,
+    row: &MailRow,
+    level: u32,
+) -> Result<Option<Note>, KvError> {
+    let why = query::envelope(view, row.id)?.and_then(|envelope| {
+        let mut all = row.recipients.iter();
+        all.find_map(|to| Silence::of(&envelope, to.index, Cause::ByHand, false, level))
+    });
+    Ok(why.map(|why| Note {
+        text: format!("The sender will not be told: {why}.").into(),
         is_warning: true,
-    })
-}
-
-/// Parses 1 to [`DISPOSE_MAX`] message ids, sorts them and removes duplicates.
-pub(crate) fn message_ids<'a>(
-    given: impl ExactSizeIterator<Item = &'a str>,
-) -> Result<Vec<MessageId>, Problem> {
-    if !(1..=DISPOSE_MAX).contains(&given.len()) {
-        let why = format!("`ids` must name 1 to {DISPOSE_MAX} messages");
-        return Err(Problem::Wrong(why));
-    }
-    let ids = given.map(str::parse).collect::<Result<Vec<MessageId>, _>>();
-    let wrong = |_| Problem::Wrong("`ids` has a value that is not a message id".to_owned());
-    let mut ids = ids.map_err(wrong)?;
-    ids.sort_unstable();
-    ids.dedup();
-    Ok(ids)
-}
-
-/// Runs an action on the mail of `domain`. Below feature level 6 an action cannot select recipients by state, so it is
-/// refused if it would also change recipients in another list.
-pub(crate) async fn run(
-    portal: &Portal,
-    person: &Person,
-    domain: &Domain,
-    action: Action,
-    selection: Selection,
-) -> Result<Done, Problem> {
-    let cluster = &portal.cluster;
-    if action.how == Disposal::Purge && !may_purge(portal, domain)? {
-        let why =
-            "mail can be purged only while the finished mail that is kept is as large as the quota";
-        return Err(Problem::Wrong(why.to_owned()));
-    }
-    if cluster.level() < level::FATES {
-        let dry_run = Action {
-            dry_run: true,
-            ..action.clone()
-        };
-        let tried = mail_action::run(cluster, person, &dry_run, Some(domain), selection.clone());
-        let left = tried.await?.needs_upgrade;
-        if left > 0 {
-            return Err(Problem::Wrong(format!(
-                "{} also for recipients in another list, and the action would change these too. It is possible when \
-                 your provider has finished the upgrade of this service",
-                count_is(left, "message")
-            )));
-        }
-    }
-    let done = mail_action::run(cluster, person, &action, Some(domain), selection).await;
-    portal.tallies.forget(domain);
-    Ok(done?)
+    }))
 }
 
 #[cfg(test)]
@@ -513,7 +432,7 @@ mod tests {
 
     #[test]
     fn every_button_can_change_the_rows_of_its_list() {
-        for state in super::super::states() {
+        for state in holdfast_operations::mail_search::all_states() {
             for button in buttons(state, true, true) {
                 let how = disposal(button.verb).unwrap();
                 assert!(how.states().contains(&state), "{state:?}: {}", button.verb);
@@ -523,7 +442,7 @@ mod tests {
 
     #[test]
     fn an_action_is_undone_by_its_opposite() {
-        for how in VERBS.map(|verb| disposal(verb).unwrap()) {
+        for how in by_customer::VERBS.map(|verb| disposal(verb).unwrap()) {
             let Some((undo, states)) = opposite(how) else {
                 continue;
             };

@@ -12,22 +12,24 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::query::DomainRecord;
-use holdfast_ledger::{Policy, Seq, level, query};
-use holdfast_mail::Domain;
+use holdfast_ledger::{KvError, KvRead, Policy, Seq, level, query};
 use holdfast_net::rate_limit::RateLimit;
+use holdfast_operations::mail_action::by_customer;
 use holdfast_operations::mail_search::rejected::{self, Rejections};
-use holdfast_operations::mail_search::{State as MailState, Tally, Wanted};
+use holdfast_operations::mail_search::{
+    MailFilter, MailRow, Order, Rights, Search, State as MailState, Tally, all_states, parse_state,
+    prepare_index, words,
+};
+use holdfast_operations::whereabouts::common_cause;
 
 use super::session::SignedIn;
 use crate::costs::HISTORY;
-use crate::page::{Frame, Problem, grouped, render, span_in_words};
-use crate::search::blind_copies::BlindCopies;
-use crate::search::newest::{self, Search};
-use crate::search::words::{self, Words};
+use crate::domain_status::copies::Copies;
+use crate::page::{Frame, Problem, render, span_in_words};
 use crate::web::{Reservation, filters};
 use crate::{Portal, domain_status};
 use actions::{Button, LastAction};
-pub(crate) use line::{Delivery, Line, fate_text};
+pub(crate) use line::{Delivery, Line, Note};
 
 /// Messages on a page.
 pub(crate) const PAGE: usize = 50;
@@ -69,7 +71,7 @@ impl List {
         let is_all = state == ALL;
         let state = match state {
             "" | ALL => MailState::Queued,
-            word => named(word)?,
+            word => parse_state(word).map_err(Problem::BadQuery)?,
         };
         Ok(Self {
             state,
@@ -104,31 +106,15 @@ impl List {
         }
     }
 
-    fn search<'a>(
-        &self,
-        domain: &'a Domain,
-        states: &'a [MailState],
-        blind_copies: BlindCopies,
-    ) -> Search<'a> {
-        Search {
-            domain,
-            states,
-            only_missed: self.only_missed,
-            words: Words::of(&self.search),
-            inbox: None,
-            blind_copies,
-        }
+    fn can_select(&self, row: &MailRow) -> bool {
+        row.state == self.state && (row.has_content() || row.is_missed())
     }
 
-    fn can_select(&self, line: &Line) -> bool {
-        line.state == self.state && (line.has_content || line.is_missed)
-    }
-
-    fn wanted(&self) -> Wanted {
-        Wanted {
-            states: vec![self.state],
+    /// The rows that the list's buttons change.
+    fn filter(&self) -> MailFilter {
+        MailFilter {
             only_missed: self.only_missed,
-            ..Wanted::default()
+            ..MailFilter::in_states([self.state])
         }
     }
 
@@ -154,8 +140,10 @@ struct Page {
     list: List,
     /// What the list has, and how long that is kept.
     about: String,
-    lines: Vec<Line>,
-    /// At least one line has a checkbox.
+    rows: RowsWithNotes,
+    /// Why most of the rows are in their state. They do not repeat it.
+    common_cause: Option<String>,
+    /// At least one row has a checkbox.
     has_choice: bool,
     /// The position of the next page.
     next: Option<u64>,
@@ -177,25 +165,12 @@ struct Tab {
     title: &'static str,
     path: String,
     is_open: bool,
-    /// The number beside the title. Empty: the list is empty, or this is a search.
-    messages: String,
+    /// The number beside the title. 0: the list is empty, or this is a search.
+    messages: u64,
 }
 
 pub(crate) fn search_text(typed: &str) -> String {
     typed.trim().chars().take(SEARCH_CHARACTERS_MAX).collect()
-}
-
-/// All states, in the order of their lists.
-pub(crate) fn states() -> impl Iterator<Item = MailState> {
-    MailState::OPEN.into_iter().chain(MailState::FINISHED)
-}
-
-/// Parses a state. An unknown word is an error: with a default, the customer could delete mail from the wrong list.
-pub(crate) fn named(word: &str) -> Result<MailState, Problem> {
-    MailState::named(word).ok_or_else(|| {
-        let words = states().map(MailState::word).collect::<Vec<_>>().join(", ");
-        Problem::BadQuery(format!("`state` must be one of {words}, not {word:?}"))
-    })
 }
 
 pub(crate) async fn list(
@@ -208,33 +183,33 @@ pub(crate) async fn list(
     let record = who.domain(&portal, &name)?;
     let list = List::of(&parameters.state, &parameters.missed, &parameters.q)?;
     let domain = &record.name;
-    let shown = Vec::from_iter(states().filter(|state| list.is_all || *state == list.state));
-    let blind_copies = BlindCopies::of(&portal.cluster.view(), domain, &who.session.account)?;
-    let found = list
-        .search(domain, &shown, blind_copies)
-        .page(&portal, parameters.before.map(Seq), PAGE)
+    let account = &who.session.account;
+    let rights = Rights::account(&portal.cluster.view(), domain, account)?;
+    let viewer = sent::Viewer::new(&rights, &portal.copies, domain, account);
+    let search = if list.is_all {
+        Search::all(rights)
+    } else {
+        Search::new(rights, list.filter())
+    };
+    let search = search.with_words(&list.search);
+    let before = parameters.before.map(Seq);
+    let page = search
+        .page(&portal.cluster, domain, Order::NewestFirst, before, PAGE)
         .await?;
     let view = portal.cluster.view();
     let policy = query::policy(&view, domain)?;
     let tally = domain_status::tally(&portal, &view, domain)?;
-    newest::prepare(&portal, domain, states().map(|state| tally.of(state)).sum());
-    // The ledger's time stands still while there are no commands.
-    let now = holdfast_cluster::now();
-    let viewer = sent::Viewer::of(&view, &portal.copies, domain, &who.session.account)?;
-    let (mail, copies) = (found.mail, portal.copies.clone());
+    prepare_index(
+        &portal.cluster,
+        domain,
+        all_states().map(|state| tally.of(state)).sum(),
+    );
+    let (rows, copies) = (page.rows, portal.copies.clone());
     // A message can have recipients in a thousand domains.
-    let read = portal.cluster.read_long(move |view| {
-        let mut lines = Vec::new();
-        for (row, summary) in &mail {
-            let mut line = Line::of(row, summary);
-            line.notes = line::notes(row, &Delivery::of(view, &copies, row, now)?);
-            line.notes
-                .extend(viewer.at(view, row.seq(), now)?.map(|it| it.note()));
-            lines.push(line);
-        }
-        Ok(lines)
-    });
-    let lines: Vec<Line> = read.await?;
+    let read = portal
+        .cluster
+        .read_long(move |view| explain(view, &copies, &viewer, rows));
+    let (rows, common_cause) = read.await?;
     let rejected = if list.is_all && parameters.before.is_none() {
         search_rejected(&portal, memory.customer(), &record, &list.search).await
     } else {
@@ -247,16 +222,43 @@ pub(crate) async fn list(
         about: about(&list, &policy, has_fates),
         buttons: actions::buttons(
             list.state,
-            lines.iter().any(|line| line.is_missed),
-            actions::may_purge(&portal, domain)?,
+            rows.iter().any(|(row, _)| row.is_missed()),
+            by_customer::may_purge(&portal.cluster, domain)?,
         ),
-        has_choice: lines.iter().any(|line| list.can_select(line)),
-        lines,
-        next: found.next.map(|seq| seq.0),
+        has_choice: rows.iter().any(|(row, _)| list.can_select(row)),
+        rows,
+        common_cause,
+        next: page.next.map(|seq| seq.0),
         rejected,
         last: LastAction::of(&parameters),
         list,
     })
+}
+
+type RowsWithNotes = Vec<(MailRow, Vec<Note>)>;
+
+/// Adds the sentences to each row, and finds the cause that stands above them.
+fn explain(
+    view: &dyn KvRead,
+    copies: &Copies,
+    viewer: &sent::Viewer,
+    rows: Vec<MailRow>,
+) -> Result<(RowsWithNotes, Option<String>), KvError> {
+    // The ledger's time stands still while there are no commands.
+    let now = holdfast_cluster::now();
+    let deliveries = rows
+        .iter()
+        .map(|row| Delivery::read(view, copies, row, now));
+    let deliveries: Vec<_> = deliveries.collect::<Result<_, _>>()?;
+    let firsts = deliveries.iter().filter_map(|of_row| of_row.first());
+    let cause = common_cause(firsts.map(|it| it.says.cause.as_str()));
+    let mut explained = Vec::new();
+    for (row, deliveries) in rows.into_iter().zip(&deliveries) {
+        let mut notes = line::notes(&row, deliveries, cause);
+        notes.extend(viewer.at(view, row.seq, now)?.map(|sent| sent.note()));
+        explained.push((row, notes));
+    }
+    Ok((explained, cause.map(str::to_owned)))
 }
 
 /// Each search makes all nodes read their histories, so it has the rate of such pages.
@@ -294,14 +296,10 @@ fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
         }
         .path(),
         is_open: (state, is_all) == (list.state, list.is_all),
-        messages: if messages > 0 && list.search.is_empty() {
-            grouped(messages)
-        } else {
-            String::new()
-        },
+        messages: if list.search.is_empty() { messages } else { 0 },
     };
     let offered =
-        states().filter(|it| [MailState::Queued, list.state].contains(it) || tally.of(*it) > 0);
+        all_states().filter(|it| [MailState::Queued, list.state].contains(it) || tally.of(*it) > 0);
     let offered = offered.map(|state| tab(state.title(), state, false, tally.of(state)));
     offered
         .chain([tab("All", MailState::Queued, true, 0)])

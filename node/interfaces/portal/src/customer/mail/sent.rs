@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, Query, State};
@@ -12,17 +13,18 @@ use holdfast_ledger::{Ended, KvError, KvRead, Metered, Seq, level};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::{Address, Domain, Summary, Timestamp};
 use holdfast_message::shown;
-use holdfast_operations::whereabouts::{self, Reader};
+use holdfast_operations::mail_search::Rights;
+use holdfast_operations::mail_search::words::{Text, Words};
+use holdfast_operations::whereabouts::{self, Reader, common_cause};
 
 use super::line::Note;
 use super::{PAGE, search_text};
 use crate::Portal;
 use crate::customer::session::SignedIn;
 use crate::domain_status::copies::Copies;
-use crate::page::{Frame, Problem, render, span_in_words, with_parameter};
+use crate::page::{Frame, Problem, render, with_parameter};
 use crate::reading::progress::{self, Recipient, State as Progress};
-use crate::search::blind_copies::BlindCopies;
-use crate::search::words::{Text, Words};
+use crate::web::filters;
 
 /// A page ends early after reading this much, or with this many recipients. The person can continue it.
 const READ_OCTETS_MAX: usize = 8 << 20;
@@ -36,15 +38,18 @@ const NOTES_MAX: usize = 3;
 #[derive(Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Filter {
+    /// All that people have written. A search also finds the mail of this service.
     #[default]
     All,
     Waiting,
     Failed,
+    /// Links to inboxes, and news. They would bury the other mail.
+    Service,
 }
 
 #[derive(Clone, Default, serde::Deserialize)]
 #[serde(default)]
-pub(crate) struct Asked {
+pub(crate) struct SentQuery {
     show: Filter,
     q: String,
     before: Option<u64>,
@@ -74,8 +79,11 @@ pub(crate) struct Message {
 #[template(path = "customer/mail/sent_list.html")]
 struct ListPage {
     frame: Frame,
-    asked: Asked,
-    about: String,
+    parameters: SentQuery,
+    /// The cluster has the feature level of this list.
+    is_kept: bool,
+    listed_for: Duration,
+    may_read: bool,
     messages: Vec<Message>,
     next: Option<u64>,
 }
@@ -92,33 +100,24 @@ pub(crate) async fn list(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(mut asked): Query<Asked>,
+    Query(mut parameters): Query<SentQuery>,
 ) -> Result<Response, Problem> {
     let domain = who.domain(&portal, &name)?.name;
-    asked.q = search_text(&asked.q);
-    let viewer = Viewer::of(
-        &portal.cluster.view(),
-        &portal.copies,
-        &domain,
-        &who.session.account,
-    )?;
-    let (wanted, now) = (asked.clone(), holdfast_cluster::now());
+    parameters.q = search_text(&parameters.q);
+    let account = &who.session.account;
+    let rights = Rights::account(&portal.cluster.view(), &domain, account)?;
+    let viewer = Viewer::new(&rights, &portal.copies, &domain, account);
+    let (wanted, now) = (parameters.clone(), holdfast_cluster::now());
     let read = portal
         .cluster
         .read_long(move |view| viewer.page(view, &wanted, now));
     let (messages, next) = read.await?;
-    let about = if portal.cluster.level() < level::SENT_LISTS {
-        "This list begins when your provider has finished the upgrade of this service.".to_owned()
-    } else {
-        let time = span_in_words(SENT_LISTED_FOR);
-        format!(
-            "Your company has sent this mail through this service. It is listed for up to {time}."
-        )
-    };
     render(&ListPage {
         frame: Frame::of(&who, domain.as_str(), "mail"),
-        asked,
-        about,
+        parameters,
+        is_kept: portal.cluster.level() >= level::SENT_LISTS,
+        listed_for: SENT_LISTED_FOR,
+        may_read: rights.shows_blind_copies(),
         messages,
         next,
     })
@@ -132,7 +131,9 @@ pub(crate) async fn show(
     let domain = who.domain(&portal, &name)?.name;
     let seq = Seq(position.parse().map_err(|_| Problem::NotFound)?);
     let view = portal.cluster.view();
-    let viewer = Viewer::of(&view, &portal.copies, &domain, &who.session.account)?;
+    let account = &who.session.account;
+    let rights = Rights::account(&view, &domain, account)?;
+    let viewer = Viewer::new(&rights, &portal.copies, &domain, account);
     let sent = viewer.at(&view, seq, holdfast_cluster::now())?;
     render(&MessagePage {
         frame: Frame::of(&who, domain.as_str(), "mail"),
@@ -142,19 +143,18 @@ pub(crate) async fn show(
 }
 
 impl Viewer {
-    pub(crate) fn of(
-        view: &dyn KvRead,
+    pub(crate) fn new(
+        rights: &Rights,
         copies: &Copies,
         domain: &Domain,
         account: &Account,
-    ) -> Result<Self, KvError> {
-        let blind_copies = BlindCopies::of(view, domain, account)?;
-        Ok(Self {
+    ) -> Self {
+        Self {
             copies: copies.clone(),
             domain: domain.clone(),
             own_domains: account.domains.clone(),
-            may_read: matches!(blind_copies, BlindCopies::Shown),
-        })
+            may_read: rights.shows_blind_copies(),
+        }
     }
 
     /// The message at this position, if the domain has sent it.
@@ -187,12 +187,12 @@ impl Viewer {
     fn page(
         &self,
         view: &dyn KvRead,
-        asked: &Asked,
+        parameters: &SentQuery,
         now: Timestamp,
     ) -> Result<(Vec<Message>, Option<u64>), KvError> {
         let view = Metered::new(view);
-        let words = Words::of(&asked.q);
-        let mut before = Seq(asked.before.unwrap_or(u64::MAX));
+        let words = Words::new(&parameters.q);
+        let mut before = Seq(parameters.before.unwrap_or(u64::MAX));
         let mut found = Vec::new();
         let mut recipients = 0;
         loop {
@@ -211,11 +211,11 @@ impl Viewer {
                 let Some(mail) = self.visible(&view, seq)? else {
                     continue;
                 };
-                if !has_words(&mail, &words) || !asked.show.may_have(&view, &mail)? {
+                if !has_words(&mail, &words) || !parameters.show.may_have(&view, &mail, &words)? {
                     continue;
                 }
                 let message = self.message(&view, mail, now)?;
-                if asked.show.has(&message) {
+                if parameters.show.has(&message) {
                     recipients += message.recipients.len();
                     found.push(message);
                 }
@@ -308,7 +308,7 @@ fn has_words(mail: &SentMail, words: &Words) -> bool {
         ..Summary::default()
     };
     let addresses = mail.recipients.iter().map(|(_, to)| to.as_str());
-    words.are_in(&Text::of(Some(&summary), addresses), true)
+    words.are_in(&Text::new(Some(&summary), addresses))
 }
 
 impl Filter {
@@ -317,13 +317,15 @@ impl Filter {
             Self::All => "all",
             Self::Waiting => "waiting",
             Self::Failed => "failed",
+            Self::Service => "service",
         }
     }
 
     /// A cheap test before [`Self::has`].
-    fn may_have(self, view: &dyn KvRead, mail: &SentMail) -> Result<bool, KvError> {
+    fn may_have(self, view: &dyn KvRead, mail: &SentMail, words: &Words) -> Result<bool, KvError> {
         match self {
-            Self::All => Ok(true),
+            Self::All => Ok(mail.written_by.is_some() || !words.is_empty()),
+            Self::Service => Ok(mail.written_by.is_none()),
             Self::Waiting => query::is_open(view, mail.message),
             Self::Failed => Ok(!mail.failed.is_empty()),
         }
@@ -332,7 +334,7 @@ impl Filter {
     fn has(self, message: &Message) -> bool {
         let mut states = message.recipients.iter().map(|to| to.state);
         match self {
-            Self::All => true,
+            Self::All | Self::Service => true,
             Self::Waiting => states.any(|it| matches!(it, Progress::Waiting | Progress::Late)),
             Self::Failed => states.any(|it| it == Progress::Failed),
         }
@@ -369,25 +371,44 @@ impl Message {
             _ => format!("Sent by your company to {}.", self.to()),
         };
         let is_warning = self.state().is_some_and(Progress::is_trouble);
-        Note { text, is_warning }
+        Note {
+            text: text.into(),
+            is_warning,
+        }
     }
 }
 
 impl ListPage {
     /// Title, link, and whether the tab is open.
-    fn tabs(&self) -> [(&'static str, String, bool); 3] {
-        [
-            ("All", Filter::All),
+    fn tabs(&self) -> impl Iterator<Item = (&'static str, String, bool)> {
+        let tabs = [
+            ("Written by people", Filter::All),
             ("Queued", Filter::Waiting),
             ("Failed", Filter::Failed),
-        ]
-        .map(|(title, filter)| {
+        ];
+        let links = self.may_read.then_some(("Links and news", Filter::Service));
+        tabs.into_iter().chain(links).map(|(title, filter)| {
             let path = format!("/d/{}/sent?show={}", self.frame.domain, filter.word());
             (
                 title,
-                with_parameter(&path, "q", &self.asked.q),
-                filter == self.asked.show,
+                with_parameter(&path, "q", &self.parameters.q),
+                filter == self.parameters.show,
             )
         })
+    }
+
+    fn common_cause(&self) -> Option<&str> {
+        let firsts = self
+            .messages
+            .iter()
+            .filter_map(|it| it.undelivered().first().copied());
+        common_cause(firsts.map(|to| to.cause.as_str()))
+    }
+
+    /// The recipients of which the common cause does not say all. Trouble is always named.
+    fn exceptions<'a>(message: &'a Message, common_cause: &Option<&str>) -> Vec<&'a Recipient> {
+        let mut all = message.undelivered();
+        all.retain(|to| to.state.is_trouble() || *common_cause != Some(to.cause.as_str()));
+        all
     }
 }

@@ -3,16 +3,18 @@
 mod report;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
-use holdfast_ledger::{OUTAGES_KEPT, Outage, query};
+use holdfast_ledger::{OUTAGES_KEPT, query};
 use holdfast_mail::Timestamp;
 
 use super::session::SignedIn;
 use crate::Portal;
-use crate::page::{Frame, Problem, count, render, span_in_words};
+use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 use report::Report;
 
 const PAGE_OUTAGES: usize = 5;
@@ -27,7 +29,10 @@ pub(crate) struct Position {
 #[template(path = "customer/outages.html")]
 struct Page {
     frame: Frame,
-    total: String,
+    /// These three are of all outages. Messages are not added up, because one can wait in several outages.
+    outages: u64,
+    first_since: Option<Timestamp>,
+    downtime: Duration,
     reports: Vec<Report>,
     paused_until: Option<Timestamp>,
     /// Where the next page begins.
@@ -55,26 +60,13 @@ pub(crate) async fn show(
     }
     render(&Page {
         frame: Frame::of(&who, domain.as_str(), "outages"),
-        total: total(&all, now),
+        outages: all.len() as u64,
+        first_since: all.first().map(|outage| outage.since),
+        downtime: all.iter().map(|outage| outage.downtime(now)).sum(),
         reports,
         paused_until: query::policy(&view, &domain)?
             .pause()
             .map(|pause| pause.until),
         older: (start > 0).then(|| all[start].id.0),
     })
-}
-
-/// Messages are not added up, because one message can wait in several outages.
-fn total(all: &[Outage], now: Timestamp) -> String {
-    let first = match all {
-        [] => return "No outage has been seen.".to_owned(),
-        [_] => return "One outage has been seen.".to_owned(),
-        [first, ..] => first,
-    };
-    format!(
-        "{} since {}, with {} of downtime.",
-        count(all.len() as u64, "outage"),
-        first.since.minute(),
-        span_in_words(all.iter().map(|outage| outage.downtime(now)).sum()),
-    )
 }

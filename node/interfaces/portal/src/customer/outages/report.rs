@@ -7,9 +7,8 @@ use holdfast_ledger::{Outage, QueuePoint};
 use holdfast_mail::Timestamp;
 use holdfast_operations::whereabouts::why_down;
 
-use crate::page::{count, grouped, span_in_words};
+use crate::page::{count, grouped};
 use crate::web::chart::{Chart, Timeline};
-use crate::web::time;
 
 /// The times of a shorter outage have seconds.
 const SHORT: Duration = Duration::from_secs(10 * 60);
@@ -17,21 +16,23 @@ const SHORT: Duration = Duration::from_secs(10 * 60);
 /// Short returns that get a mark. Without one, mail that was delivered in between looks lost.
 const RETURNS_MARKED_MAX: usize = 4;
 
+/// The margin before and after an outage is its length divided by this.
+const MARGIN_DIVISOR: u64 = 8;
+
 pub(super) struct Report {
     /// The class in `style.css`.
     pub(super) tone: &'static str,
-    pub(super) headline: String,
-    pub(super) when: String,
+    pub(super) outage: Outage,
+    pub(super) downtime: Duration,
     pub(super) mail: String,
-    pub(super) is_running: bool,
-    pub(super) has_mail_here: bool,
+    pub(super) delivery_time: Option<Duration>,
     /// `None`: no mail has waited, or no curve is stored.
     pub(super) chart: Option<Chart>,
     /// The time and the text of each mark.
-    pub(super) events: Vec<(String, String)>,
-    /// What `why` means, as the end of a sentence about the server.
+    pub(super) events: Vec<(Timestamp, String)>,
+    pub(super) has_seconds: bool,
+    /// Why the first check failed, as the end of a sentence about the server.
     pub(super) cause: &'static str,
-    pub(super) why: String,
 }
 
 impl Report {
@@ -39,20 +40,22 @@ impl Report {
         let events = events(outage, curve);
         let marks = Vec::from_iter(events.iter().map(|(at, _)| at.0));
         let end = drawn_until(outage, &marks, now);
-        let is_short = end.since(outage.since) < SHORT;
-        let shown = |at: Timestamp| {
-            if is_short {
-                time::second(at)
-            } else {
-                at.minute()
-            }
-        };
+        let has_seconds = end.since(outage.since) < SHORT;
         let most = curve.iter().map(|point| point.messages).max();
         let chart = most.filter(|most| *most > 0).map(|most| {
+            let margin = end.0.saturating_sub(outage.since.0) / MARGIN_DIVISOR;
+            let mut span = outage.since.0.saturating_sub(margin)..end.0;
+            let mut points =
+                Vec::from_iter(curve.iter().map(|point| (point.at_ms, point.messages)));
+            // The line goes on at zero, so that its fall is not on the edge.
+            if outage.until.is_some() && outage.waiting == 0 {
+                span.end += margin;
+                points.push((span.end, 0));
+            }
             let timeline = Timeline {
-                span: outage.since.0..end.0,
-                labels: [shown(outage.since), shown(end)],
-                points: Vec::from_iter(curve.iter().map(|point| (point.at_ms, point.messages))),
+                span,
+                has_seconds,
+                points,
                 shades: downtimes(outage, curve),
                 shade: "Your server was down",
                 marks,
@@ -62,17 +65,6 @@ impl Report {
                 timeline,
             )
         });
-        let length = span_in_words(outage.downtime(now));
-        let (headline, when) = match outage.until {
-            Some(until) => (
-                format!("Down for {length}"),
-                time::span(outage.since, until),
-            ),
-            None => (
-                format!("Down for {length} so far"),
-                format!("Since {}", outage.since.minute()),
-            ),
-        };
         Self {
             tone: match outage {
                 Outage { until: None, .. } | Outage { waiting: 1.., .. } => "waiting",
@@ -83,17 +75,24 @@ impl Report {
                 } => "good",
                 _ => "plain",
             },
-            headline,
-            when,
+            outage: outage.clone(),
+            downtime: outage.downtime(now),
             mail: mail(outage),
-            is_running: outage.until.is_none(),
-            has_mail_here: outage.waiting > 0,
+            delivery_time: delivery_time(outage, curve),
             chart,
-            events: Vec::from_iter(events.into_iter().map(|(at, what)| (shown(at), what))),
+            events,
+            has_seconds,
             cause: why_down(outage.how),
-            why: outage.why.clone(),
         }
     }
+}
+
+/// From the server's return, or from the end of a pause, to the last delivery. `None` unless all mail was delivered
+/// after that.
+fn delivery_time(outage: &Outage, curve: &[QueuePoint]) -> Option<Duration> {
+    let began = outage.until.max(outage.resumed_at)?;
+    let ended = emptied_at(outage, curve).filter(|ended| *ended >= began)?;
+    (outage.delivered == outage.messages()).then(|| ended.since(began).max(Duration::from_secs(1)))
 }
 
 /// In the order of their times.
@@ -254,15 +253,17 @@ mod tests {
         ];
         assert_eq!(
             report.events,
-            expected.map(|(at, what)| (minute(at).minute(), what.to_owned()))
+            expected.map(|(at, what)| (minute(at), what.to_owned()))
         );
         for (at, _) in expected {
             assert!(
-                chart.contains(&format!(r#"class="pin" x1="{}""#, at * 10)),
+                chart.contains(&format!(r#"class="pin" x1="{}""#, 100 + at * 8)),
                 "{chart}"
             );
         }
-        assert!(chart.contains("7 at most") && chart.contains(r#"x="0" width="900""#));
+        assert!(chart.contains("7 at most") && chart.contains(r#"x="100" width="720""#));
+        assert!(chart.contains("L900 1000L1000 1000"), "{chart}");
+        assert_eq!(report.delivery_time, Some(Duration::from_secs(600)));
         assert!(Report::of(&night(), &[], minute(9_000)).chart.is_none());
     }
 

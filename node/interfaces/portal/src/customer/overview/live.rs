@@ -10,7 +10,8 @@ use futures::Stream;
 use tokio::time::interval;
 
 use crate::customer::overview;
-use crate::customer::session::{SignedIn, domain_of};
+use crate::customer::session::SignedIn;
+use crate::domain_status::lookup::domain_of;
 use crate::page::{Frame, Problem};
 use crate::{Portal, until_stopping};
 

@@ -2,16 +2,14 @@
 //!
 //! | part of the page | file |
 //! |---|---|
-//! | the alarm, the headline, and the sentences about server and queue | `headline.rs` |
-//! | the boxes about other problems | `other_problems.rs` |
+//! | the alarm, the headline, and the sentences about server and queue | `domain_status/headline.rs` |
+//! | the boxes about other problems | `domain_status/other_problems.rs` |
 //! | the checklist of a new domain | `first_steps.rs` |
 //! | the table of the main settings | `settings_table.rs` |
 //! | updates while the page is open | `live.rs` |
 
 pub(crate) mod first_steps;
-pub(crate) mod headline;
 pub(crate) mod live;
-pub(crate) mod other_problems;
 pub(crate) mod settings_table;
 
 use std::sync::Arc;
@@ -21,16 +19,20 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_mail::{Domain, Timestamp};
-use holdfast_operations::domains::explain;
+use holdfast_mail::{Domain, Sentence, Timestamp};
+use holdfast_operations::domains::explain::{self, Units};
 use holdfast_operations::domains::state::Audience;
+use holdfast_operations::mail_search::State as MailState;
+use holdfast_operations::self_service::deliver_now::Outcome;
 
-use super::deliver_now::Outcome;
+use super::deliver_now::outcome_text;
 use super::session::SignedIn;
 use crate::Portal;
+use crate::domain_status::headline::Summary;
+use crate::domain_status::lookup::names_after;
 use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 use first_steps::Step;
-use headline::Summary;
 
 /// How long the page shows the result of "Deliver now". The attempt's time is in the URL, so a bookmark does not show
 /// an old result.
@@ -43,7 +45,7 @@ struct Page {
     summary: Summary,
     steps: Vec<Step>,
     /// What happens to mail now.
-    rules: Vec<String>,
+    rules: Vec<Sentence>,
     notice: String,
     is_failure: bool,
 }
@@ -61,7 +63,7 @@ struct SummaryPart<'a> {
 #[derive(Template)]
 #[template(path = "customer/overview/rules.html")]
 struct RulesPart {
-    rules: Vec<String>,
+    rules: Vec<Sentence>,
 }
 
 /// Renders both parts for an update. `live.js` splits them at the HTML comment.
@@ -82,12 +84,14 @@ pub(crate) fn parts(
     Ok(format!("{summary}<!-- says -->{rules}"))
 }
 
-fn rules(portal: &Portal, record: &DomainRecord) -> Result<Vec<String>, Problem> {
-    let sentences = explain::sentences(&portal.cluster.view(), record, Audience::Customer)?;
-    Ok(sentences
-        .iter()
-        .map(|it| holdfast_mail::released::for_customers(it))
-        .collect())
+fn rules(portal: &Portal, record: &DomainRecord) -> Result<Vec<Sentence>, Problem> {
+    let view = portal.cluster.view();
+    Ok(explain::sentences(
+        &view,
+        record,
+        Audience::Customer,
+        Units::InWords,
+    )?)
 }
 
 /// The result of a form, in the page's address.
@@ -112,7 +116,7 @@ pub(crate) async fn show(
     let outcome = done
         .tried
         .filter(is_fresh)
-        .map(|tried| Outcome::of(&portal.cluster.view(), &record.name, Timestamp(tried)))
+        .map(|tried| Outcome::since(&portal.cluster.view(), &record.name, Timestamp(tried)))
         .transpose()?;
     let is_too_often = done.done == "often";
     render(&Page {
@@ -125,7 +129,7 @@ pub(crate) async fn show(
         )?,
         rules: rules(&portal, &record)?,
         notice: match outcome {
-            Some(outcome) => outcome.text(&summary.status),
+            Some(outcome) => outcome_text(outcome, &summary.status),
             None if is_too_often => {
                 "You asked for delivery too often. Wait a minute and try again.".to_owned()
             }
@@ -136,18 +140,13 @@ pub(crate) async fn show(
     })
 }
 
-struct Line {
-    name: Domain,
-    summary: Summary,
-}
-
 #[derive(Template)]
 #[template(path = "customer/overview/domains.html")]
 struct List {
     frame: Frame,
     /// The ordered domains whose ownership is not proven yet.
     ordered: Vec<Domain>,
-    lines: Vec<Line>,
+    summaries: Vec<Summary>,
     /// The last domain on this page. Empty: there are no more.
     next: String,
 }
@@ -158,19 +157,6 @@ const DOMAINS_SHOWN: usize = 200;
 #[derive(serde::Deserialize)]
 pub(crate) struct Position {
     after: Option<String>,
-}
-
-/// At most `limit` of the sorted domains after this one.
-pub(crate) fn names_after<'a>(
-    domains: &'a [Domain],
-    after: Option<&str>,
-    limit: usize,
-) -> &'a [Domain] {
-    let begin = after.map_or(0, |after| {
-        domains.partition_point(|name| name.as_str() <= after)
-    });
-    let rest = &domains[begin..];
-    &rest[..rest.len().min(limit)]
 }
 
 /// The list of the account's domains, or the domain if there is only one.
@@ -188,13 +174,10 @@ pub(crate) async fn domains(
     }
     let shown = names_after(domains, position.after.as_deref(), DOMAINS_SHOWN);
     let last = shown.last().filter(|last| domains.last() != Some(last));
-    let mut lines = Vec::new();
+    let mut summaries = Vec::new();
     for domain in shown {
         if let Some(record) = query::domain(&portal.cluster.view(), domain)? {
-            lines.push(Line {
-                name: domain.clone(),
-                summary: Summary::read(&portal, &record)?,
-            });
+            summaries.push(Summary::read(&portal, &record)?);
         }
     }
     render(&List {
@@ -204,26 +187,7 @@ pub(crate) async fn domains(
         } else {
             Vec::new()
         },
-        lines,
+        summaries,
         next: last.map_or_else(String::new, Domain::to_string),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pages_have_every_domain_even_if_the_last_one_of_a_page_was_removed() {
-        let domains = ["a.example", "b.example", "d.example"];
-        let domains = domains.map(|name| Domain::parse(name).unwrap());
-        let names = |after, limit| -> Vec<&str> {
-            let names = names_after(&domains, after, limit);
-            names.iter().map(Domain::as_str).collect()
-        };
-        assert_eq!(names(None, 2), ["a.example", "b.example"]);
-        assert_eq!(names(Some("b.example"), 2), ["d.example"]);
-        assert_eq!(names(Some("c.example"), 2), ["d.example"]);
-        assert_eq!(names(Some("d.example"), 2), [""; 0]);
-    }
 }

@@ -14,7 +14,8 @@ use holdfast_operations::self_service::DomainActor;
 use crate::Portal;
 use crate::customer::account;
 use crate::customer::session::{Posted, SignedIn};
-use crate::page::{Frame, Problem, count_is, render, span_in_words};
+use crate::page::{Frame, Problem, count_is, render};
+use crate::web::filters;
 
 /// The lengths of a pause that the page offers, in seconds.
 const TIMES: [(u64, &str); 5] = [
@@ -36,7 +37,7 @@ struct Page {
     change: Option<ServerChange>,
     /// Why the account cannot change the server's address.
     obstacle: Option<&'static str>,
-    wait: String,
+    wait: Duration,
 }
 
 pub(crate) async fn show(
@@ -58,7 +59,7 @@ pub(crate) async fn show(
         server: primary_of(&view, &record)?,
         change: server_change::waiting(&view, domain)?,
         obstacle: obstacle.map(advice),
-        wait: policy.server_change.map(span_in_words).unwrap_or_default(),
+        wait: policy.server_change.unwrap_or_default(),
     })
 }
 

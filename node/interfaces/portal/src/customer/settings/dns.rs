@@ -7,8 +7,8 @@ use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_mail::checkup::{Finding, Weight};
-use holdfast_mail::released::for_customers;
+use holdfast_mail::checkup::{About, Finding, Weight};
+use holdfast_mail::released::{finding_for_customers, fix_on_dns_page, without_error_numbers};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::domains::check::zone::{Advice, Found};
 use holdfast_operations::domains::setup::restored;
@@ -45,7 +45,8 @@ struct Page {
     is_checked: bool,
     verdict: &'static str,
     checks: Vec<Check>,
-    silent: Vec<(String, String)>,
+    /// The nodes that did not answer.
+    silent: Vec<String>,
 }
 
 pub(crate) async fn show(
@@ -100,7 +101,7 @@ async fn page(
     })
 }
 
-fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
+fn checks_of(found: Found) -> (Vec<Check>, Vec<String>) {
     let most = found.findings.values().map(Vec::len).max().unwrap_or(0);
     let check = |(finding, nodes): (Finding, Vec<String>)| {
         let (kind, word) = badge(&finding);
@@ -109,11 +110,15 @@ fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
             kind,
             weight: finding.weight,
             word,
-            what: for_customers(&finding.what),
+            what: match finding.about {
+                // This can quote the customer's server.
+                About::Primary => without_error_numbers(&finding.what),
+                About::Zone | About::Node => finding_for_customers(&finding.what),
+            },
             fix: if is_ours {
                 "nothing. Your provider has to fix it".to_owned()
             } else {
-                holdfast_mail::released::fix_on_dns_page(&finding.fix)
+                fix_on_dns_page(&finding.fix)
             },
             is_ours,
             nodes: match nodes.len() {
@@ -124,10 +129,6 @@ fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
     };
     (
         found.findings.into_iter().map(check).collect(),
-        found
-            .silent
-            .into_iter()
-            .map(|(node, why)| (node, for_customers(&why)))
-            .collect(),
+        found.silent.into_iter().map(|(node, _)| node).collect(),
     )
 }

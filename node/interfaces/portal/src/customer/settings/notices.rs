@@ -2,6 +2,7 @@
 //! owner confirms or stops them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, Query, State};
@@ -14,15 +15,25 @@ use holdfast_operations::Person;
 use holdfast_operations::notices::targets::{self, Line, NewTarget, Targets, id_of, kind_of};
 
 use crate::customer::session::{Fields, Posted, SignedIn};
-use crate::page::{Frame, Problem, render, span_in_words};
+use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 use crate::{Client, Portal};
+
+/// The class in `style.css`, and the word, for the state of a notice.
+fn badge(line: &Line) -> (&'static str, &'static str) {
+    match line.state {
+        "delivered" => ("good", "Sent"),
+        "queued" => ("waiting", "Waiting"),
+        _ => ("bad", "Failed"),
+    }
+}
 
 #[derive(Template)]
 #[template(path = "customer/settings/notices.html")]
 struct Page {
     frame: Frame,
     result: Outcome,
-    notify_after: String,
+    notify_after: Duration,
     targets: Vec<Target>,
     lines: Vec<Line>,
 }
@@ -141,7 +152,7 @@ fn page(
     render(&Page {
         frame: Frame::of(who, domain.as_str(), "notices"),
         result,
-        notify_after: span_in_words(query::policy(&view, domain)?.notify_after),
+        notify_after: query::policy(&view, domain)?.notify_after,
         targets: query::targets(&view, Some(domain))?,
         lines: targets::lines(&view, Some(domain))?,
     })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use holdfast_ledger::customers::colleague::{self, INVITATION_TIME};
+use holdfast_ledger::customers::colleague::{self, Colleague, INVITATION_TIME, Invitation};
 use holdfast_mail::Domain;
 use holdfast_operations::accounts::departure::Departure;
 use holdfast_operations::domains::state::Audience;
@@ -14,7 +14,8 @@ use holdfast_operations::self_service::DomainActor;
 use crate::Portal;
 use crate::customer::account;
 use crate::customer::session::{Posted, SignedIn};
-use crate::page::{Frame, Problem, render, span_in_words};
+use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 
 #[derive(Template)]
 #[template(path = "customer/settings/people.html")]
@@ -23,18 +24,11 @@ struct Page {
     result: String,
     /// The link of a new invitation. It is shown only once.
     link: String,
-    lines: Vec<Line>,
+    /// Each with whether this account may remove it.
+    colleagues: Vec<(Colleague, bool)>,
+    invitations: Vec<(Invitation, bool)>,
     may_read: bool,
     has_totp: bool,
-    valid_for: String,
-}
-
-struct Line {
-    name: String,
-    about: String,
-    may_read: bool,
-    has_joined: bool,
-    is_removable: bool,
 }
 
 pub(crate) async fn show(
@@ -93,40 +87,22 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
     let view = portal.cluster.view();
     let account = &who.session.account;
     let may_remove = |inviter: &str| colleague::may_remove(&view, domain, &account.name, inviter);
-    let mut lines = Vec::new();
+    let (mut colleagues, mut invitations) = (Vec::new(), Vec::new());
     for joined in colleague::colleagues(&view, domain)? {
-        lines.push(Line {
-            about: format!(
-                "Invited by {}, and joined on {}.",
-                joined.invited_by,
-                joined.since.minute()
-            ),
-            is_removable: may_remove(&joined.invited_by)?,
-            name: joined.name,
-            may_read: joined.may_read,
-            has_joined: true,
-        });
+        let is_removable = may_remove(&joined.invited_by)?;
+        colleagues.push((joined, is_removable));
     }
     for invitation in colleague::invitations(&view, domain, portal.cluster.time())? {
-        lines.push(Line {
-            about: format!(
-                "Invited by {}. The link is valid until {}.",
-                invitation.by,
-                invitation.expires_at.minute()
-            ),
-            is_removable: may_remove(&invitation.by)?,
-            name: invitation.name,
-            may_read: invitation.may_read,
-            has_joined: false,
-        });
+        let is_removable = may_remove(&invitation.by)?;
+        invitations.push((invitation, is_removable));
     }
     Ok(Page {
         frame: Frame::of(who, domain.as_str(), "people"),
         result: String::new(),
         link: String::new(),
-        lines,
+        colleagues,
+        invitations,
         may_read: account.may_read,
         has_totp: account.second_factor.is_some(),
-        valid_for: span_in_words(INVITATION_TIME),
     })
 }

@@ -16,12 +16,13 @@ use holdfast_ledger::{
 use holdfast_mail::{Domain, Network};
 use holdfast_operations::domains::lifetime::{self, Scope};
 
-use super::grace::Grace;
 use crate::Portal;
 use crate::customer::mail;
 use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted, SignedIn};
+use crate::domain_status::grace::Grace;
 use crate::page::{Frame, Problem, render, span_in_words};
+use crate::web::filters;
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;

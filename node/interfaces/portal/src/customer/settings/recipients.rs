@@ -12,23 +12,20 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_decoder::lists::Uploaded;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Command, RECIPIENTS_MAX, Refusal, SourceRecord};
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_operations::domains::recipient_source;
-use holdfast_operations::domains::recipients::{self, Change, Mode, loss_sentence};
+use holdfast_operations::domains::recipients::{self, Change, ENTRIES_MAX, Mode, loss_sentence};
 use holdfast_operations::domains::state::Kind;
-use holdfast_operations::{Error, Fix, Person};
+use holdfast_operations::{Error, Fix};
 use holdfast_recipient_files::{Difference, EVERYONE};
 
 use crate::Portal;
 use crate::customer::session::{Fields, Posted, SignedIn};
 use crate::page::{Frame, Problem, count, render};
-use crate::web::{Reservation, bulk};
+use crate::web::{Reservation, bulk, filters};
 
 /// Names on the page. The download has all.
 const SHOWN_MAX: usize = 500;
-
-/// The limit for one list in a request. It leaves room for duplicates.
-pub(crate) const ENTRIES_MAX: usize = 2 * RECIPIENTS_MAX;
 
 #[derive(serde::Deserialize)]
 pub(crate) struct Parameters {
@@ -44,27 +41,18 @@ struct Page {
     frame: Frame,
     mode: &'static str,
     names: Vec<String>,
-    total: String,
-    has_more: bool,
+    total: u64,
     /// The domain has a list, but accepts mail for all recipients.
     has_no_effect: bool,
     /// The list is on, and the customer has not said yet that it has all groups and aliases.
     asks_for_groups: bool,
-    lost: Option<Lost>,
+    loss: Option<query::Loss>,
+    lost_names: Vec<String>,
     /// Sentences about the source from which the list is fetched. Empty: the list is edited by hand.
-    source: String,
+    source: Sentence,
     /// The result of the last form.
     notice: &'static str,
     problem: String,
-}
-
-/// The names that the list has lost, and that are still accepted.
-struct Lost {
-    at: Timestamp,
-    text: String,
-    names: Vec<String>,
-    total: String,
-    has_more: bool,
 }
 
 pub(crate) async fn show(
@@ -97,22 +85,15 @@ fn page(
     let names = query::recipients(&view, &record.name, None, SHOWN_MAX)?;
     let total = query::recipients_count(&view, &record.name)?;
     let mode = Mode::of(&query::policy(&view, &record.name)?);
-    let lost = query::lost_names(&view, &record.name, None, SHOWN_MAX)?;
     render(&Page {
-        lost: query::loss(&view, &record.name)?.map(|loss| Lost {
-            at: loss.at,
-            text: loss_sentence(loss.names),
-            total: count(loss.names, "name"),
-            has_more: loss.names > lost.len() as u64,
-            names: lost,
-        }),
+        loss: query::loss(&view, &record.name)?,
+        lost_names: query::lost_names(&view, &record.name, None, SHOWN_MAX)?,
         frame: Frame::of(who, record.name.as_str(), "recipients"),
         source: query::source(&view, &record.name)?
             .as_ref()
-            .map_or_else(String::new, about_source),
+            .map_or_else(Sentence::default, about_source),
         mode: mode.name(),
-        total: count(total, "name"),
-        has_more: total > names.len() as u64,
+        total,
         has_no_effect: mode == Mode::Any && total > 0,
         asks_for_groups: query::list_may_lack_groups(&view, &record.name)?
             && recipients::is_list_in_force(&view, &record.name)?,
@@ -122,12 +103,16 @@ fn page(
     })
 }
 
-fn about_source(record: &SourceRecord) -> String {
+fn about_loss(loss: &query::Loss) -> String {
+    loss_sentence(loss.names)
+}
+
+fn about_source(record: &SourceRecord) -> Sentence {
     let now = holdfast_cluster::now();
     let last = match (record.fault(now), record.fetched_at) {
         (Some((_, why)), _) => Kind::SourceFailed { why }.what(now),
-        (None, Some(at)) => format!("It was last fetched on {}.", at.minute()),
-        (None, None) => "It was not fetched yet.".to_owned(),
+        (None, Some(at)) => Sentence::from("It was last fetched on ") + at + ".",
+        (None, None) => "It was not fetched yet.".into(),
     };
     let url = recipient_source::shown_url(&record.source);
     let whole = if record.source.whole {
@@ -137,9 +122,9 @@ fn about_source(record: &SourceRecord) -> String {
     } else {
         ""
     };
-    format!(
-        "The list is fetched from {url}, and each fetch undoes the changes made here.{whole} {last}"
-    )
+    let rule =
+        format!("The list is fetched from {url}, and each fetch undoes the changes made here.");
+    Sentence::from(rule) + whole + " " + last
 }
 
 /// The whole list or its lost names, with one name on each line. This file can be imported again.
@@ -175,7 +160,7 @@ pub(crate) async fn export(
 
 /// The change that a form asks for.
 #[derive(Default)]
-struct Asked {
+struct ListEdit {
     add: BTreeSet<String>,
     remove: BTreeSet<String>,
     /// The added names replace the whole list.
@@ -221,7 +206,8 @@ pub(crate) async fn change(
         return back("groups");
     }
     if fields.get("do") == "lost" {
-        confirm_loss(&portal, &person, &domain, Timestamp(fields.number("id")?)).await?;
+        let lost_at = Timestamp(fields.number("id")?);
+        recipients::confirm_loss(&portal.cluster, &person, &domain, lost_at).await?;
         return back("confirmed");
     }
     let asked = match asked(&domain, fields, &memory).await {
@@ -270,24 +256,11 @@ fn is_chosen_without_effect(portal: &Portal, domain: &Domain) -> Result<bool, Pr
         && !recipients::is_list_in_force(&view, domain)?)
 }
 
-/// Confirms the mass removal at `lost_at`, so that its names are rejected. Returns their number.
-pub(crate) async fn confirm_loss(
-    portal: &Portal,
-    person: &Person,
+async fn asked(
     domain: &Domain,
-    lost_at: Timestamp,
-) -> Result<u64, Problem> {
-    portal.cluster.read_barrier().await;
-    let Some(loss) = query::loss(&portal.cluster.view(), domain)? else {
-        return Err(Problem::Wrong("the list has no lost names".to_owned()));
-    };
-    let domain = domain.clone();
-    let command = Command::ConfirmRecipients { domain, lost_at };
-    portal.change(person, command).await?;
-    Ok(loss.names)
-}
-
-async fn asked(domain: &Domain, fields: &Fields, memory: &Reservation) -> Result<Asked, Problem> {
+    fields: &Fields,
+    memory: &Reservation,
+) -> Result<ListEdit, Problem> {
     let entries = |text: &str| -> Result<BTreeSet<String>, Problem> {
         let entries = text.split([',', ';', '\n']).map(str::trim);
         let entries = entries.filter(|entry| !entry.is_empty() && !entry.starts_with('#'));
@@ -299,10 +272,10 @@ async fn asked(domain: &Domain, fields: &Fields, memory: &Reservation) -> Result
             .collect::<Result<_, _>>()
             .map_err(|why| Problem::Wrong(why.to_string()))
     };
-    let mut asked = Asked {
+    let mut asked = ListEdit {
         remove: entries(fields.get("remove"))?,
         replace: fields.get("replace") == "yes",
-        ..Asked::default()
+        ..ListEdit::default()
     };
     let typed = fields.get("add");
     if fields.get("do") == "confirm" {

@@ -6,6 +6,7 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::query::DomainRecord;
+use holdfast_mail::released::without_error_numbers;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::domains::setup::node_addresses::Published;
 use holdfast_operations::domains::setup::{Guide, Product, guide};
@@ -15,7 +16,7 @@ use holdfast_operations::whereabouts::what_reply_means;
 use super::dns::CHECK_PERIOD;
 use crate::Portal;
 use crate::customer::session::{Posted, SignedIn};
-use crate::page::{Frame, Problem, for_customers, render};
+use crate::page::{Frame, Problem, render};
 
 /// Test messages of one domain within [`CHECK_PERIOD`].
 const CHECKS_MAX: u32 = 2;
@@ -104,7 +105,7 @@ async fn page(
     if let Some(product) = product {
         let published = Published::look_up(&portal.cluster).await;
         let found = published.warnings(portal.cluster.resolver()).await;
-        warnings = found.iter().map(|it| for_customers(it)).collect();
+        warnings = found.iter().map(|it| without_error_numbers(it)).collect();
         // The guide lists the nodes' IP addresses, so it is useless without any.
         if !published.addresses().is_empty() {
             steps = guide(product, &record.name.own_name(), &published);
@@ -129,7 +130,7 @@ async fn page(
 fn answer(tested: &Tested) -> Answer {
     Answer {
         is_good: tested.outcome == Outcome::Accepted,
-        reply: for_customers(&tested.reply),
+        reply: without_error_numbers(&tested.reply),
         text: match tested.outcome {
             Outcome::Accepted => "Your server took the test message.".to_owned(),
             Outcome::Refused => format!(

@@ -6,6 +6,7 @@ use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_mail::Domain;
+use holdfast_mail::Sentence;
 use holdfast_mail::checkup::{Finding, Weight};
 use holdfast_operations::signing::{self, Check, KeyState, ShownKey};
 
@@ -13,6 +14,7 @@ use crate::Portal;
 use crate::customer::question::Question;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 
 #[derive(Template)]
 #[template(path = "customer/settings/signing.html")]
@@ -88,7 +90,7 @@ fn question(who: &SignedIn, domain: &Domain) -> Question {
     Question {
         frame: Frame::of(who, domain.as_str(), "signing"),
         title: "Stop signing?".to_owned(),
-        sentences: sentences.map(str::to_owned).into(),
+        sentences: sentences.map(Sentence::from).into(),
         messages: Vec::new(),
         path: "signing",
         fields: vec![("do".to_owned(), "stop".to_owned())],

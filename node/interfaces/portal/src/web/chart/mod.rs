@@ -6,7 +6,8 @@ mod queue;
 use askama::Template;
 use holdfast_mail::readable::grouped;
 
-use super::time::Time;
+use super::filters;
+use super::time::{Style, Time};
 pub(crate) use queue::Timeline;
 use queue::{Area, Mark};
 
@@ -18,7 +19,7 @@ const HEIGHT: u64 = 1000;
 const BAR_MIN: u64 = 8;
 
 /// The labels divide the time axis into this many parts.
-const PARTS: usize = 4;
+pub(crate) const PARTS: usize = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flow {
@@ -46,11 +47,10 @@ pub(crate) struct Chart {
     marks: Vec<Mark>,
     /// The top of the vertical axis.
     top: u64,
-    /// The labels of the time axis are either texts or times of day.
+    /// The labels of the time axis are either texts or times.
     times: Vec<String>,
     ticks: Vec<Time>,
-    accepted: String,
-    delivered: String,
+    total: Flow,
     /// The beginning and the width of each shaded time.
     shades: Vec<(usize, usize)>,
     /// The legend of the shaded times.
@@ -86,14 +86,12 @@ impl Chart {
             .iter()
             .enumerate()
             .filter(|(_, flow)| **flow != Flow::default());
-        let all = flows.iter().copied().fold(Flow::default(), Flow::plus);
         Self {
             width: flows.len().max(1) * SLOT,
             bars: non_empty.map(bars).collect(),
             top,
             times: axis_labels(flows.len(), time),
-            accepted: grouped(all.accepted),
-            delivered: grouped(all.delivered),
+            total: flows.iter().copied().fold(Flow::default(), Flow::plus),
             ..Self::default()
         }
     }

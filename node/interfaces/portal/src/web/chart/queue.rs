@@ -2,7 +2,9 @@
 
 use std::ops::Range;
 
-use super::{Chart, HEIGHT, SLOT, Time, axis_labels, height, round_up};
+use holdfast_mail::Timestamp;
+
+use super::{Chart, HEIGHT, SLOT, Style, Time, axis_labels, height, round_up};
 
 /// The width of a chart whose points can be at any time, in units of the SVG.
 const WIDTH: u64 = 1000;
@@ -49,11 +51,11 @@ fn percent(x: u64) -> String {
     format!("{:.1}%", x as f64 * 100.0 / WIDTH as f64)
 }
 
-/// A queue in a span of time. All times have the same unit, and are in order.
+/// A queue in a span of time. All times are in milliseconds since 1970, and in order.
 pub(crate) struct Timeline {
     pub(crate) span: Range<u64>,
-    /// The labels of the beginning and the end.
-    pub(crate) labels: [String; 2],
+    /// The labels of the beginning and the end have seconds.
+    pub(crate) has_seconds: bool,
     /// Times with their number of messages.
     pub(crate) points: Vec<(u64, u64)>,
     pub(crate) shades: Vec<Range<u64>>,
@@ -104,9 +106,16 @@ impl Chart {
             let width = x(time.end).saturating_sub(x(time.start));
             (x(time.start) as usize, width.max(1) as usize)
         };
+        let style = if timeline.has_seconds {
+            Style::Second
+        } else {
+            Style::Minute
+        };
         Self {
             width: WIDTH as usize,
-            times: timeline.labels.to_vec(),
+            ticks: [start, timeline.span.end]
+                .map(|at| Time::new(Timestamp(at), style))
+                .into(),
             shades: timeline.shades.iter().map(shade).collect(),
             shade: timeline.shade,
             marks: spread(timeline.marks.iter().map(|at| x(*at))),
@@ -158,7 +167,7 @@ mod tests {
     #[test]
     fn a_slot_without_a_value_is_a_gap_and_not_an_empty_queue() {
         let slots = [Some(0), Some(2), None, Some(1)];
-        let tick = |slot: usize| crate::web::time::tick(holdfast_mail::Timestamp(slot as u64));
+        let tick = |slot: usize| crate::web::time::tick(Timestamp(slot as u64));
         let chart = Chart::of_queue_slots(String::new(), &slots, tick);
         assert_eq!(
             Vec::from_iter(chart.areas.iter().map(|area| area.line.as_str())),

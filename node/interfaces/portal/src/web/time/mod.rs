@@ -1,10 +1,8 @@
 //! How pages show and read times.
 //!
 //! A node does not know the reader's time zone. So a page has each time in UTC, in an element that `time.js` rewrites
-//! for the reader's clock. Many sentences also serve the command line, the API and mail. They name a time by
-//! [`Timestamp::minute`], and `markup.rs` makes the element when the page is rendered.
-
-mod markup;
+//! for the reader's clock. Many sentences also serve the command line, the API and mail. They are a
+//! [`holdfast_mail::Sentence`], and `web/filters.rs` makes the elements for their times.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -13,24 +11,10 @@ use askama::filters::HtmlSafe;
 use holdfast_cluster::now;
 use holdfast_mail::Timestamp;
 
-pub(super) use markup::mark_times;
-
 const WEEKDAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
 const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
 ];
-
-/// Like [`Timestamp::minute`], with the seconds.
-pub(crate) fn second(at: impl Borrow<Timestamp>) -> String {
-    let at: Timestamp = *at.borrow();
-    at.rfc3339().replace('T', " ").replace('Z', " UTC")
-}
-
-/// For a sentence. The page shows `Fri 1 Jan, 11:00–12:30`.
-pub(crate) fn span(from: impl Borrow<Timestamp>, until: impl Borrow<Timestamp>) -> String {
-    let (from, until): (Timestamp, Timestamp) = (*from.borrow(), *until.borrow());
-    format!("{}–{}", from.minute(), until.minute())
-}
 
 /// `Fri 1 Jan`: a day that is the same in all zones.
 pub(crate) fn date(at: impl Borrow<Timestamp>) -> String {
@@ -40,11 +24,6 @@ pub(crate) fn date(at: impl Borrow<Timestamp>) -> String {
 /// `Fri 1 Jan, 11:00–12:30`: a time that is the same in all zones.
 pub(crate) fn wall(from: impl Borrow<Timestamp>, until: Option<Timestamp>) -> String {
     Time::new(*from.borrow(), until.map_or(Style::Minute, Style::Until)).text()
-}
-
-/// `11:00` today, and `1 Jan` on other days.
-pub(crate) fn short(at: impl Borrow<Timestamp>) -> Time {
-    Time::new(*at.borrow(), Style::Short)
 }
 
 /// `11:00:15`

@@ -98,7 +98,7 @@ impl SourceRecord {
     pub fn fault(&self, now: Timestamp) -> Option<(Timestamp, String)> {
         let due_at = self.recipients_due_at();
         let is_late = now.since(due_at) > LATE_AFTER;
-        let late = || is_late.then(|| (due_at, "no node has fetched it in time".to_owned()));
+        let late = || is_late.then(|| (due_at, "it was not fetched in time".to_owned()));
         self.failure.clone().or_else(late)
     }
 

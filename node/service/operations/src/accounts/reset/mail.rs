@@ -150,7 +150,7 @@ impl Resets {
             .ok_or_else(|| Error::not_found("the account was removed"))?;
         let is_outside = query::is_outside(&self.cluster.view(), &account, to)?;
         let domain = to.domain().filter(|_| is_outside).cloned();
-        domain.ok_or_else(|| Error::conflict("this cluster may queue mail for the address"))
+        domain.ok_or_else(|| Error::conflict("this service may queue mail for the address"))
     }
 
     /// The next attempt avoids the host in `tried`.

@@ -4,6 +4,7 @@ use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_mail::answer::{Demand, Subject, is_about_the_sender};
 
+use crate::domains::state::Audience;
 use crate::domains::state::speakers::{self, Speaker};
 
 /// Messages whose last reply is read to find out what the primary demands.
@@ -33,6 +34,27 @@ pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, Stri
         guess.get_or_insert((demand, last_reply));
     }
     Ok(guess)
+}
+
+/// What the server's owner does about a demand, and with which command or page.
+#[must_use]
+pub fn demand_fix(demand: Demand, domain: &str, audience: Audience) -> String {
+    let fix = demand.fix();
+    match (demand, audience) {
+        (Demand::Login | Demand::AnySender, Audience::Operator) => {
+            format!("{fix} with `domain route`")
+        }
+        (Demand::Login | Demand::AnySender, Audience::Customer) => {
+            format!("{fix} through your provider")
+        }
+        (Demand::OwnSender | Demand::Unclear, Audience::Operator) => {
+            format!("{fix}, as `holdfast domain setup {domain}` shows")
+        }
+        (Demand::OwnSender | Demand::Unclear, Audience::Customer) => {
+            format!("{fix}, as the page Your server shows")
+        }
+        _ => fix.to_owned(),
+    }
 }
 
 /// Whether the reply shows that the primary's owner must act. Otherwise the reply can be about just one message.

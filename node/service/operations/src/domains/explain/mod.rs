@@ -9,16 +9,16 @@ use holdfast_ledger::{
     Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, KvError, KvRead, PickupAcl, Policy,
     PolicyChange, Primary, Probation, SenderCheck, Stop, WhileUp, kept_for, level,
 };
-use holdfast_mail::readable::{bytes as rounded, span};
+use holdfast_mail::readable::{bytes, span, span_in_words};
 use holdfast_mail::released::{down_reason, without_error_numbers};
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_transport::primary::health;
 
 use super::recipients::loss_sentence;
 use super::state::Audience;
 use super::state::quota::is_full;
-pub use demand::demand;
 pub(super) use demand::is_firm;
+pub use demand::{demand, demand_fix};
 
 /// The word that people type instead of a primary. Mail then goes to the hosts that the domain's MX records name before
 /// the nodes.
@@ -27,19 +27,45 @@ pub const BY_MX: &str = "mx";
 /// The count of refused messages stops here.
 pub const REFUSED_MAX: usize = 10_000;
 
+/// How sizes and durations are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Units {
+    /// `3085 bytes`, `1m48s`: for the command line.
+    AsTyped,
+    /// `3.1 kB`, `1 minute`: for pages.
+    InWords,
+}
+
+impl Units {
+    fn size(self, number: u64) -> String {
+        match self {
+            Self::AsTyped => format!("{number} bytes"),
+            Self::InWords => bytes(number),
+        }
+    }
+
+    fn span(self, time: Duration) -> String {
+        match self {
+            Self::AsTyped => span(time),
+            Self::InWords => span_in_words(time),
+        }
+    }
+}
+
 pub fn sentences(
     view: &dyn KvRead,
     record: &DomainRecord,
     audience: Audience,
-) -> Result<Vec<String>, KvError> {
+    units: Units,
+) -> Result<Vec<Sentence>, KvError> {
     let domain = &record.name;
     let now = query::now(view)?;
     // The ledger's time stands still without commands, and a session whose node has died sends none.
     let is_open = |session: &ReceiveSession| now.max(holdfast_cluster::now()) < session.until;
     let session = query::receive_session(view, domain)?.filter(is_open);
-    let hosts = hosts(view, domain, audience)?;
+    let hosts = hosts(view, domain, units)?;
     let mut says = explain(&Facts {
-        audience,
+        units,
         domain,
         primary: &destination(view, record)?,
         policy: &query::policy(view, domain)?,
@@ -58,26 +84,24 @@ pub fn sentences(
         reach: query::reach(view, domain)?.as_ref(),
         clock: holdfast_cluster::now(),
     });
-    says.extend(hosts);
+    says.extend(hosts.map(Sentence::from));
     says.extend(query::issuer(view, domain)?.map(|issuer| {
         let url = holdfast_mail::printable::plain(&issuer.url);
-        let (account, since) = (&issuer.account, issuer.since.minute());
-        format!("Single sign-on is on: the issuer {url} can open inboxes and linked accounts. {account} chose it on {since}.")
+        let account = &issuer.account;
+        let rights =
+            format!("Single sign-on is on: the issuer {url} can open inboxes and linked accounts.");
+        Sentence::from(format!("{rights} {account} chose it on ")) + issuer.since + "."
     }));
     says.extend(demand(view, domain)?.map(|(demand, reply)| {
         let meaning = demand.meaning();
-        let fix = demand.fix();
-        format!("Mail is queued because the primary {meaning}. To have it delivered, {fix}. The primary's reply: {reply}")
+        let fix = demand_fix(demand, &domain.to_unicode(), audience);
+        format!("Mail is queued because the primary {meaning}. To have it delivered, {fix}. The primary's reply: {reply}").into()
     }));
     Ok(says)
 }
 
 /// What becomes of mail for hosts below the domain. `None`: they have no mail and get none.
-fn hosts(
-    view: &dyn KvRead,
-    domain: &Domain,
-    audience: Audience,
-) -> Result<Option<String>, KvError> {
+fn hosts(view: &dyn KvRead, domain: &Domain, units: Units) -> Result<Option<String>, KvError> {
     let (stored, hosts) = query::subdomain_counts(view, domain)?;
     let takes = query::route(view, domain)?.direct;
     let signed_in_only = query::policy(view, domain)?.signed_in_only;
@@ -98,7 +122,7 @@ fn hosts(
         _ => format!(
             "; now: {} messages, {} for {hosts} of them",
             stored.messages,
-            size(stored.bytes, audience)
+            units.size(stored.bytes)
         ),
     };
     let domain = domain.to_unicode();
@@ -110,7 +134,7 @@ fn hosts(
 /// Where the domain's mail goes, in words.
 pub fn destination(view: &dyn KvRead, record: &DomainRecord) -> Result<String, KvError> {
     Ok(if query::route(view, &record.name)?.by_mx {
-        "the hosts that its MX records name before the nodes".to_owned()
+        "the hosts that its MX records name before our servers".to_owned()
     } else {
         primary_text(&record.primary)
     })
@@ -136,7 +160,7 @@ pub fn primary_text(primary: &Primary) -> String {
 }
 
 struct Facts<'a> {
-    audience: Audience,
+    units: Units,
     domain: &'a Domain,
     primary: &'a str,
     policy: &'a Policy,
@@ -165,7 +189,7 @@ struct Facts<'a> {
     clock: Timestamp,
 }
 
-fn explain(facts: &Facts<'_>) -> Vec<String> {
+fn explain(facts: &Facts<'_>) -> Vec<Sentence> {
     if facts.policy.suspended.is_some() {
         let suspended = "The domain is suspended, so senders are asked to try again later. Queued mail is still \
                          delivered, and does not expire.";
@@ -178,21 +202,22 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
             }
             None => suspended,
         };
-        return vec![
+        let says = [
             suspended.to_owned(),
             primary(facts),
             kept(facts),
             refusal(facts),
         ];
+        return says.map(Sentence::from).into();
     }
-    let mut says = vec![match facts.policy.stop {
-        Some(Stop::Paused(pause)) => format!(
-            "Delivery is paused until {}. Mail is accepted and queued, also while the mail server is up, and none expires.",
-            pause.until.minute()
-        ),
-        None => arrival(facts),
-    }];
-    says.extend(quota(facts));
+    let first = match facts.policy.stop {
+        Some(Stop::Paused(pause)) => {
+            let effect = ". Mail is accepted and queued, also while the mail server is up, and none expires.";
+            Sentence::from("Delivery is paused until ") + pause.until + effect
+        }
+        None => arrival(facts).into(),
+    };
+    let mut says = Vec::from_iter(quota(facts));
     says.extend([primary(facts), recipients(facts)]);
     says.extend((facts.lost > 0).then(|| loss_sentence(facts.lost)));
     says.extend([
@@ -206,15 +231,10 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
     says.extend(filters(facts.policy));
     says.extend(facts.policy.connections.map(connections));
     says.extend(plan(facts));
-    says
-}
-
-/// Formats a size: exactly for operators, rounded for customers.
-fn size(bytes: u64, audience: Audience) -> String {
-    match audience {
-        Audience::Operator => format!("{bytes} bytes"),
-        Audience::Customer => rounded(bytes),
-    }
+    [first]
+        .into_iter()
+        .chain(says.into_iter().map(Sentence::from))
+        .collect()
 }
 
 fn connections(most: u64) -> String {
@@ -270,14 +290,12 @@ fn arrival(facts: &Facts<'_>) -> String {
     let domain = domain.to_unicode();
     let room = match (policy.quota_messages, policy.quota_bytes) {
         (None, None) => "there is no quota".to_owned(),
-        (messages, bytes) => {
+        (messages, size) => {
             let parts = [
                 messages.map(|quota| format!("{} of {quota} messages", stored.messages)),
-                bytes.map(|quota| match facts.audience {
-                    Audience::Operator => format!("{} of {quota} bytes", stored.bytes),
-                    Audience::Customer => {
-                        format!("{} of {}", rounded(stored.bytes), rounded(quota))
-                    }
+                size.map(|quota| match facts.units {
+                    Units::AsTyped => format!("{} of {quota} bytes", stored.bytes),
+                    Units::InWords => format!("{} of {}", bytes(stored.bytes), bytes(quota)),
                 }),
             ];
             let parts: Vec<_> = parts.into_iter().flatten().collect();
@@ -336,7 +354,7 @@ fn quota(facts: &Facts<'_>) -> Option<String> {
     let open = "The quota counts mail that is queued, refused, on hold or deleted";
     let rest = match facts.policy.quota_bytes {
         Some(quota) if facts.stored.bytes > 0 && !is_full(facts.policy, facts.stored) => {
-            let rest = size(quota.saturating_sub(facts.stored.bytes), facts.audience);
+            let rest = facts.units.size(quota.saturating_sub(facts.stored.bytes));
             format!(" A message of more than {rest} does not fit now.")
         }
         _ => String::new(),
@@ -366,14 +384,17 @@ fn primary(facts: &Facts<'_>) -> String {
         None => "The primary was not checked yet".to_owned(),
         Some(Reach {
             down: None, since, ..
-        }) => format!("The primary has been up for {}", span(clock.since(*since))),
+        }) => format!(
+            "The primary has been up for {}",
+            facts.units.span(clock.since(*since))
+        ),
         Some(Reach {
             down: Some(why),
             since,
             ..
         }) => format!(
             "The primary has been down for {} ({})",
-            span(clock.since(*since)),
+            facts.units.span(clock.since(*since)),
             without_error_numbers(&down_reason(why).cause)
         ),
     };
@@ -388,7 +409,7 @@ fn primary(facts: &Facts<'_>) -> String {
     };
     format!(
         "{state}. It is checked every {}, and every few seconds while mail is queued and it is down. {then}.",
-        span(policy.probe)
+        facts.units.span(policy.probe)
     )
 }
 
@@ -403,8 +424,8 @@ fn recipients(facts: &Facts<'_>) -> String {
             "The primary is asked whether it has a recipient. Its yes counts for {}, its no for {}. Mail for a recipient \
              that it does not have is rejected with 550. While it is down, mail for the recipients that it had is \
              accepted, and mail for unknown ones gets 451.{anyone}",
-            span(facts.policy.yes),
-            span(facts.policy.no),
+            facts.units.span(facts.policy.yes),
+            facts.units.span(facts.policy.no),
         );
     }
     match (facts.policy.listed_only, facts.listed) {
@@ -422,7 +443,7 @@ fn lifetime(facts: &Facts<'_>) -> String {
     match facts.policy.hold {
         Some(lifetime) => format!(
             "Mail that cannot be delivered is tried again for {} after it arrived. Then it expires, and {}.",
-            span(lifetime),
+            facts.units.span(lifetime),
             bounces(facts)
         ),
         None => "Mail that cannot be delivered is tried again without end.".to_owned(),
@@ -440,12 +461,15 @@ fn bounces(facts: &Facts<'_>) -> &'static str {
 /// How long finished mail can be delivered again.
 fn kept(facts: &Facts<'_>) -> String {
     if facts.level < level::FATES {
-        return "Finished mail is not kept until the upgrade of the cluster is finalized."
+        return "Finished mail is not kept until the upgrade of this service is finalized."
             .to_owned();
     }
     let kept = |time: Duration| match time {
         Duration::ZERO => "is not kept".to_owned(),
-        time => format!("is kept for {}, and can be redelivered", span(time)),
+        time => format!(
+            "is kept for {}, and can be redelivered",
+            facts.units.span(time)
+        ),
     };
     format!(
         "Mail that ends undelivered {}. Delivered mail {}.",
@@ -492,12 +516,12 @@ fn refusal(facts: &Facts<'_>) -> String {
             let (usual, after_outage) = kept_for(probation);
             let outage = match doubt {
                 Some(_) => " Mail of the last outage is tried until it expires, because the primary has accepted none of it.".to_owned(),
-                None if after_outage > usual => format!(" Mail of an outage is tried until {} after the primary's return.", span(after_outage)),
+                None if after_outage > usual => format!(" Mail of an outage is tried until {} after the primary's return.", facts.units.span(after_outage)),
                 None => String::new(),
             };
             return format!(
                 "Mail that the primary refuses (5xx) is tried again for {}. Then it {}.{outage}{kept}",
-                span(usual),
+                facts.units.span(usual),
                 bounces(facts)
             );
         }
@@ -509,7 +533,7 @@ fn delay(facts: &Facts<'_>) -> String {
     match facts.policy.delay {
         Some(delay) => format!(
             "Senders are told after {} that their mail is late.",
-            span(delay)
+            facts.units.span(delay)
         ),
         None => "Senders are not told that their mail is late.".to_owned(),
     }
@@ -535,7 +559,7 @@ fn filters(policy: &Policy) -> Option<String> {
     };
     if policy.signed_in_only {
         return Some(format!(
-            "At nodes whose file sets a filter, suspect mail is {fate}."
+            "Where a filter is configured, suspect mail is {fate}."
         ));
     }
     let while_up = match policy.while_up {
@@ -543,7 +567,7 @@ fn filters(policy: &Policy) -> Option<String> {
         WhileUp::Pass => "the primary judges it",
     };
     Some(format!(
-        "At nodes whose file sets a filter, suspect mail is {fate} while the primary is down. While the primary is up, {while_up}."
+        "Where a filter is configured, suspect mail is {fate} while the primary is down. While the primary is up, {while_up}."
     ))
 }
 

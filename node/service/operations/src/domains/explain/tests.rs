@@ -7,7 +7,7 @@ fn a_new_domain_is_told_of_in_words() {
     let domain = Domain::parse("a.example").unwrap();
     let policy = Policy::default();
     let facts = Facts {
-        audience: Audience::Operator,
+        units: Units::AsTyped,
         domain: &domain,
         primary: "mx.a.example:25",
         policy: &policy,
@@ -27,7 +27,7 @@ fn a_new_domain_is_told_of_in_words() {
         clock: Timestamp(1_800_000_000_000),
     };
     assert_eq!(
-        explain(&facts),
+        Vec::from_iter(explain(&facts).iter().map(Sentence::to_string)),
         [
             "A message for a.example is accepted now and delivered to mx.a.example:25; there is no quota.",
             "The primary was not checked yet. It is checked every 5m, and every few seconds while mail is queued and it \
@@ -102,7 +102,7 @@ fn a_new_domain_is_told_of_in_words() {
     let room = quota(&nearly(&large)).unwrap();
     assert!(room.ends_with("more than 20035 bytes does not fit now."));
     let in_portal = Facts {
-        audience: Audience::Customer,
+        units: Units::InWords,
         ..nearly(&large)
     };
     assert!(
@@ -192,7 +192,7 @@ fn spam_is_told_of_where_filters_are_asked() {
     assert_eq!(
         said(Filter::Refuse, WhileUp::Relay).as_deref(),
         Some(
-            "At nodes whose file sets a filter, suspect mail is rejected with 554 while the primary is down. \
+            "Where a filter is configured, suspect mail is rejected with 554 while the primary is down. \
              While the primary is up, \
              it gets 451."
         )
@@ -222,7 +222,7 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
     };
     let tell = |policy: &Policy, reach: &Reach, clock: Timestamp| {
         arrival(&Facts {
-            audience: Audience::Operator,
+            units: Units::AsTyped,
             domain: &domain,
             primary: "mx.a.example:25",
             policy,

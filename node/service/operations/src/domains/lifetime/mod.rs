@@ -13,7 +13,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{Command, GRACE_TIME, KvError, KvRead, Policy, level};
 use holdfast_mail::readable::{count, span};
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Sentence, Timestamp};
 
 use dry_run::DryRun;
 
@@ -144,35 +144,30 @@ impl Shortened {
 
     /// Describes the effect for operators and customers. The sentences are true before and after the change.
     #[must_use]
-    pub fn sentences(&self) -> Vec<String> {
+    pub fn sentences(&self) -> Vec<Sentence> {
         let of_domains = if self.is_of_plan {
             format!(" of {}", count(self.domains, "domain"))
         } else {
             String::new()
         };
         let messages = count(self.messages, "queued message");
-        let mut says = vec![format!(
-            "A {} affects {messages}{of_domains}.",
-            self.change()
-        )];
+        let effect = format!("A {} affects {messages}{of_domains}.", self.change());
+        let mut says = vec![Sentence::from(effect)];
         if let Some(until) = self.grace_until.filter(|_| self.in_grace > 0) {
-            says.push(format!(
-                "A day of grace keeps {} from expiring, until {} at the latest.",
-                count(self.in_grace, "message"),
-                until.minute()
-            ));
+            let kept = count(self.in_grace, "message");
+            let grace = format!("A day of grace keeps {kept} from expiring, until ");
+            says.push(Sentence::from(grace) + until + " at the latest.");
         }
         let first = match self.first {
-            Some(first) => format!("at {}", first.minute()),
-            None => "at once".to_owned(),
+            Some(first) => Sentence::from("The first expires at ") + first + ".",
+            None => "The first expires at once.".into(),
         };
         if self.ending > 0 {
-            says.push(format!(
-                "Without a grace, it ends {} within a day. The first expires {first}.",
-                count(self.ending, "message")
-            ));
+            let ending = count(self.ending, "message");
+            let end = format!("Without a grace, it ends {ending} within a day. ");
+            says.push(Sentence::from(end) + first);
         } else if self.in_grace == 0 {
-            says.push(format!("The first expires {first}."));
+            says.push(first);
         }
         says
     }

@@ -87,7 +87,7 @@ fn every_interface_says_beforehand_what_the_ledger_then_does() {
         }
         let foreseen = of_a(&state, std::slice::from_ref(&change)).unwrap();
         assert_eq!(
-            foreseen.sentences(),
+            Vec::from_iter(foreseen.sentences().iter().map(Sentence::to_string)),
             [
                 "A queue lifetime of 5d instead of 30d affects 2 queued messages.",
                 "A day of grace keeps 1 message from expiring, until 2027-01-22 08:00 UTC at the latest."
@@ -119,7 +119,7 @@ fn before_the_upgrade_is_finalized_every_interface_refuses_to_end_mail() {
         let mild = of_a(&state, &[hold("a.example", 10 * DAY)]).unwrap();
         assert_eq!(mild.refusal(), None);
         assert_eq!(
-            mild.sentences()[1],
+            mild.sentences()[1].to_string(),
             "The first expires at 2027-01-25 08:00 UTC."
         );
     }
@@ -138,7 +138,7 @@ fn a_grace_is_about_older_mail_until_it_is_undone_or_ended() {
     let domain = domain("a.example");
     let ended = of_a(&state, &[Command::EndGrace { domain }]).unwrap();
     assert_eq!(
-        ended.sentences()[1],
+        ended.sentences()[1].to_string(),
         "Without a grace, it ends 2 messages within a day. The first expires at once."
     );
     pass(&mut state, 4 * HOUR);
@@ -176,7 +176,7 @@ fn a_plan_counts_the_domains_that_have_its_lifetime_with_their_hosts() {
             .unwrap()
     };
     assert_eq!(
-        by(Scope::Plan("long".to_owned())).sentences()[0],
+        by(Scope::Plan("long".to_owned())).sentences()[0].to_string(),
         "A queue lifetime of 1m instead of 30d affects 4 queued messages of 2 domains."
     );
     assert_eq!(by(Scope::Domain(domain("hosts.example"))).messages, 2);

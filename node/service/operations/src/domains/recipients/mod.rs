@@ -11,13 +11,16 @@ use holdfast_ledger::{
     Refusal, is_collapse, level, query,
 };
 use holdfast_mail::readable::count;
-use holdfast_mail::{Domain, MessageId};
+use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_recipient_files::{Difference, EVERYONE};
 pub use holdfast_recipient_files::{NotARecipient, recipient as parse};
 use tokio::time::Instant;
 
 use crate::audit::{commit, deadline, done};
 use crate::{Error, Fix, Person};
+
+/// The limit for one list in a request. It leaves room for duplicates.
+pub const ENTRIES_MAX: usize = 2 * RECIPIENTS_MAX;
 
 /// Which recipients a domain accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
@@ -154,7 +157,7 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
     if is_collapse(listed, removed, lost, found) {
         if query::level(view)? < level::GRACE && !change.is_confirmed {
             let why = format!(
-                "the list would lose {removed} of its {listed} names, and their mail would be rejected at once: the cluster \
+                "the list would lose {removed} of its {listed} names, and their mail would be rejected at once: this service \
                  keeps no lost names until its upgrade is finalized"
             );
             return Err(Error::conflict(why).unchanged().with(Fix::ConfirmRemoval));
@@ -333,6 +336,23 @@ fn in_order(listed: &BTreeSet<String>, change: Change) -> (Vec<String>, Vec<Stri
         remove.push(EVERYONE.to_owned());
     }
     (add, remove)
+}
+
+/// Confirms the mass removal at `lost_at`, so that its names are rejected. Returns their number.
+pub async fn confirm_loss(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+    lost_at: Timestamp,
+) -> Result<u64, Error> {
+    cluster.read_barrier().await;
+    let Some(loss) = query::loss(&cluster.view(), domain)? else {
+        return Err(Error::conflict("the list has no lost names"));
+    };
+    let domain = domain.clone();
+    let command = Command::ConfirmRecipients { domain, lost_at };
+    person.execute(cluster, command).await?;
+    Ok(loss.names)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use holdfast_ledger::{KvError, KvRead, Policy, Seq, State};
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
-use crate::mail_search::finished;
+use crate::mail_search::list_owner;
 
 /// Operators are warned this long before mail expires. If the queue lifetime is short, after half of it.
 const WARN_BEFORE: Duration = Duration::from_secs(86_400);
@@ -111,7 +111,7 @@ pub fn expiring(
 /// Whether one of the oldest messages of this domain or host would expire earlier without the grace period that follows
 /// a shortened lifetime.
 pub fn needs_grace(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
-    let owner = finished::owner(view, domain)?;
+    let owner = list_owner(view, domain)?;
     if query::grace(view, &owner, now)?.is_none() {
         return Ok(false);
     }

@@ -218,7 +218,7 @@ impl<'a> States<'a> {
             if query::level(self.view)? < level::EVENTS {
                 return unchecked(
                     None,
-                    "zones are checked once the upgrade of the cluster is finalized",
+                    "zones are checked once the upgrade of this service is finalized",
                 );
             }
             return unchecked(None, "they were not checked yet");
@@ -226,7 +226,7 @@ impl<'a> States<'a> {
         let why = record
             .error
             .as_deref()
-            .unwrap_or("no node has checked them lately");
+            .unwrap_or("they were not checked lately");
         let Some(zone) = record.zone else {
             return unchecked(Some(record.since), why);
         };
@@ -246,7 +246,7 @@ impl<'a> States<'a> {
             return unchecked(Some(record.read_at), why);
         }
         let Some(live) = &self.service.live else {
-            return unchecked(None, "this node has just started");
+            return unchecked(None, "this server has just started");
         };
         if zone.nodes.iter().any(|node| live.contains(node)) {
             return Ok(None);

@@ -8,11 +8,12 @@ use holdfast_ledger::{CANCELLATION_TIME, Grace};
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::readable::{count, exact_bytes, grouped, span};
-use holdfast_mail::released::{for_customers, for_operators};
-use holdfast_mail::{Domain, Timestamp, Unreached};
+use holdfast_mail::released::{finding_for_customers, for_operators, without_error_numbers};
+use holdfast_mail::{Domain, Sentence, Timestamp, Unreached};
 
 use super::Obstacle;
 use super::backlog::Expiring;
+use crate::domains::explain::demand_fix;
 use crate::whereabouts::why_down;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
@@ -243,11 +244,20 @@ impl Kind {
 
     /// What is wrong, with the server's own words. Another sentence can follow.
     #[must_use]
-    pub fn what(&self, now: Timestamp) -> String {
+    pub fn what(&self, now: Timestamp) -> Sentence {
         match (self, self.reply().trim_end_matches('.')) {
-            (Self::Down { why, .. }, _) => format!("The mail server is down: {why}."),
+            (Self::Down { why, .. }, _) => format!("The mail server is down: {why}.").into(),
             (_, "") => self.summary(now),
-            (_, reply) => format!("{} The last answer: {reply}.", self.summary(now)),
+            (_, reply) => self.summary(now) + format!(" The last answer: {reply}."),
+        }
+    }
+
+    /// Like [`Self::what`], without the operators' words of a zone's stored fault.
+    #[must_use]
+    pub fn what_for_customers(&self, now: Timestamp) -> Sentence {
+        match self {
+            Self::Unprotected { why, .. } => unprotected(&finding_for_customers(why)).into(),
+            _ => self.what(now),
         }
     }
 
@@ -265,36 +275,38 @@ impl Kind {
 
     /// What is wrong, for a page that shows [`Self::reply`] separately.
     #[must_use]
-    pub fn summary(&self, now: Timestamp) -> String {
+    pub fn summary(&self, now: Timestamp) -> Sentence {
         let messages = |number: &u64| count(*number, "message");
-        match self {
+        let text = match self {
             Self::NotAccepting(why) => {
                 format!("No new mail is accepted, because {why}. Senders try again.")
             }
             Self::Unproven(_) => "The domain is not protected: its DNS does not prove yet who owns it.".to_owned(),
-            Self::Cancelled(at) => format!(
-                "The domain is cancelled, and takes no new mail. What is not delivered by {} goes back to its senders, and the domain is removed.",
-                at.plus(CANCELLATION_TIME).minute()
-            ),
+            Self::Cancelled(at) => {
+return Sentence::from("The domain is cancelled, and takes no new mail. What is not delivered by ")
+                    + at.plus(CANCELLATION_TIME)
+                    + " goes back to its senders, and the domain is removed.";
+            }
             Self::TargetGone { address } => format!("The webhook {address} has answered that it is gone, and gets no more notices."),
             Self::Suspended => {
                 "The domain is suspended. Senders must try again later, and queued mail does not expire.".to_owned()
             }
             Self::SourceFailed { why } => format!(
-                "The list of recipients is not up to date: {why}. Until it is, no recipient is rejected for good."
+                "The list of recipients is not up to date: {}. Until it is, no recipient is rejected for good.",
+                without_error_numbers(why)
             ),
             Self::AddressesWait { people } => addresses_wait(*people),
             Self::FeedFailed { why } => format!(
                 "The list of people is not up to date: {}. Those who have left may keep their links.",
-                why.trim_end_matches('.')
+                without_error_numbers(why.trim_end_matches('.'))
             ),
             Self::IssuerFailed { why } => {
-                format!("Single sign-on does not work: {}.", why.trim_end_matches('.'))
+                format!("Single sign-on does not work: {}.", without_error_numbers(why.trim_end_matches('.')))
             }
             Self::IssuerUnused => {
                 "Single sign-on was not used for five months. Google deletes an unused client after six.".to_owned()
             }
-            Self::Unprotected { why, .. } => format!("The domain is not protected: {why}."),
+            Self::Unprotected { why, .. } => unprotected(why),
             Self::Full { for_good: true } => {
                 "The quota is full, so new mail goes back to its senders.".to_owned()
             }
@@ -317,14 +329,13 @@ impl Kind {
             Self::Stalled { .. } => {
                 "Queued mail is not delivered, although the mail server is not known to be down.".to_owned()
             }
-            Self::ServerChange { to, account, due_at } => format!(
-                "From {} on, all mail goes to the server {to}, as {account} has asked.",
-                due_at.minute()
-            ),
-            Self::Paused { until } => format!(
-                "Delivery is paused until {}. New mail is queued, and none expires.",
-                until.minute()
-            ),
+            Self::ServerChange { to, account, due_at } => {
+                let change = format!(" on, all mail goes to the server {to}, as {account} has asked.");
+                return Sentence::from("From ") + *due_at + change;
+            }
+            Self::Paused { until } => {
+                return Sentence::from("Delivery is paused until ") + *until + ". New mail is queued, and none expires.";
+            }
             Self::Down { how, .. } => format!("The mail server is down: it {}.", why_down(*how)),
             Self::Waiting { .. } => "Mail is queued.".to_owned(),
             Self::HostWaiting { host } => format!(
@@ -357,10 +368,11 @@ impl Kind {
             ),
             Self::BoundReached(bound) => bound_text(*bound),
             Self::Unchecked { why } => {
-                format!("It is not known whether the MX records name a node: {why}.")
+                format!("It is not known whether the MX records name one of our servers: {}.", without_error_numbers(why))
             }
             Self::PrimaryUnchecked => "It is not known yet whether the mail server answers.".to_owned(),
-        }
+        };
+        text.into()
     }
 
     /// What to do, in a sentence.
@@ -373,8 +385,15 @@ impl Kind {
             (operator, "In the overview, deliver it again or dismiss it")
         };
         let (operator, customer) = match self {
-            Self::Unprotected { fix, .. } => return advice(fix, domain, audience),
-            Self::RefusesNodes { demand, .. } => return advice(demand.fix(), domain, audience),
+            Self::Unprotected { fix, .. } => {
+                return advice(&match audience {
+                    Audience::Operator => for_operators(fix, domain),
+                    Audience::Customer => finding_for_customers(fix),
+                });
+            }
+            Self::RefusesNodes { demand, .. } => {
+                return advice(&demand_fix(*demand, &name, audience));
+            }
             Self::Unproven(record) => return format!("Add this line to its zone: {record}"),
             Self::PrimaryUnchecked => {
                 return "It is checked automatically, usually within a minute.".to_owned();
@@ -486,6 +505,10 @@ impl Kind {
     }
 }
 
+fn unprotected(why: &str) -> String {
+    format!("The domain is not protected: {why}.")
+}
+
 pub(crate) fn addresses_wait(people: u64) -> String {
     let affected = match people {
         1 => "1 person".to_owned(),
@@ -544,13 +567,9 @@ fn bound_advice(bound: Bound, name: &str) -> (String, &'static str) {
     }
 }
 
-/// Words `fix` as a sentence for the audience. It can name commands, which customers cannot run.
-fn advice(fix: &str, domain: &Domain, audience: Audience) -> String {
-    let words = match audience {
-        Audience::Operator => for_operators(fix, domain),
-        Audience::Customer => for_customers(fix),
-    };
-    let mut letters = words.chars();
+/// Makes a sentence of `fix`.
+fn advice(fix: &str) -> String {
+    let mut letters = fix.chars();
     let first = letters.next().map(|it| it.to_ascii_uppercase());
     first.into_iter().chain(letters).chain(['.']).collect()
 }

@@ -163,6 +163,7 @@ fn before_the_upgrade_is_finalized_no_zone_is_known() {
         state.problems[0]
             .kind
             .what(ledger.now)
+            .to_string()
             .contains("finalized"),
         "{state:?}"
     );

@@ -10,13 +10,15 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::issuer::Issuer;
 use holdfast_ledger::{Refusal, level, query};
-use holdfast_mail::Domain;
+use holdfast_mail::released::without_error_numbers;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::accounts::issuer::{self, Chooser};
 
 use crate::customer::account;
 use crate::customer::question::Question;
 use crate::customer::session::{Posted, SignedIn};
-use crate::page::{Frame, Problem, for_customers, render};
+use crate::page::{Frame, Problem, render};
+use crate::web::filters;
 use crate::{Portal, single_sign_on};
 pub(crate) use test_result::tested;
 
@@ -28,9 +30,9 @@ const PATH: &str = "single-sign-on";
 struct Page {
     frame: Frame,
     is_renewed: bool,
-    chosen: Option<Shown>,
+    chosen: Option<IssuerView>,
     /// Only the account's own proposal.
-    proposed: Option<Shown>,
+    proposed: Option<IssuerView>,
     /// Why the account can change nothing here.
     obstacle: Option<&'static str>,
     needs_inboxes: bool,
@@ -42,30 +44,30 @@ struct Page {
 }
 
 /// An issuer without its secret.
-struct Shown {
+struct IssuerView {
     id: String,
     url: String,
     client_id: String,
     account: String,
-    since: String,
+    since: Timestamp,
     is_tested: bool,
-    used_at: String,
+    used_at: Timestamp,
     /// Why our last checks have failed.
     failure: Option<String>,
 }
 
-impl From<Issuer> for Shown {
+impl From<Issuer> for IssuerView {
     fn from(issuer: Issuer) -> Self {
         Self {
-            used_at: issuer.used_at().minute(),
+            used_at: issuer.used_at(),
             failure: issuer
                 .failure()
-                .map(|(_, why)| for_customers(why.trim_end_matches('.'))),
+                .map(|(_, why)| without_error_numbers(why.trim_end_matches('.'))),
             id: holdfast_reports::hex(&issuer.id),
             url: issuer.url,
             client_id: issuer.client_id,
             account: issuer.account,
-            since: issuer.since.minute(),
+            since: issuer.since,
             is_tested: issuer.is_tested,
         }
     }
@@ -189,10 +191,10 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
         frame: Frame::of(who, domain.as_str(), PATH),
         is_renewed: false,
         is_linked: chosen.as_ref().is_some_and(is_linked),
-        chosen: chosen.map(Shown::from),
+        chosen: chosen.map(IssuerView::from),
         proposed: proposed
             .filter(|it| it.account == account.name)
-            .map(Shown::from),
+            .map(IssuerView::from),
         obstacle: obstacle.map(advice),
         needs_inboxes: obstacle == Some(Refusal::ReadingOff),
         redirect_uri: issuer::redirect_uri(&portal.url, domain),
@@ -202,13 +204,13 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
     })
 }
 
-fn question(who: &SignedIn, domain: &Domain, issuer: Shown) -> Question {
+fn question(who: &SignedIn, domain: &Domain, issuer: IssuerView) -> Question {
     Question {
         frame: Frame::of(who, domain.as_str(), PATH),
         title: "Turn off single sign-on?".to_owned(),
         sentences: vec![
-            format!("All people who have signed in through {} are signed out. That includes you, if you did.", issuer.url),
-            "Passwords and links to inboxes go on working. If you turn it on again, each account must be linked again.".to_owned(),
+            format!("All people who have signed in through {} are signed out. That includes you, if you did.", issuer.url).into(),
+            "Passwords and links to inboxes go on working. If you turn it on again, each account must be linked again.".into(),
         ],
         messages: Vec::new(),
         path: PATH,
@@ -220,12 +222,11 @@ fn question(who: &SignedIn, domain: &Domain, issuer: Shown) -> Question {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_mail::Timestamp;
 
     use super::*;
 
-    fn shown(is_tested: bool) -> Shown {
-        Shown::from(Issuer {
+    fn shown(is_tested: bool) -> IssuerView {
+        IssuerView::from(Issuer {
             id: [7; 16],
             url: "https://login.example/\"><b>".to_owned(),
             client_id: "portal".to_owned(),

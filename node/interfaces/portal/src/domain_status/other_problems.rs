@@ -2,18 +2,18 @@
 //! other problems that `headline.rs` does not cover. The box for a new kind of problem belongs in [`of_problem`].
 
 use holdfast_ledger::customers::allowance::Bound;
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Sentence};
 use holdfast_operations::domains::recipients::loss_sentence;
 use holdfast_operations::domains::state::{Audience, Kind};
 use holdfast_operations::mail_search::State as MailState;
 
 use super::headline::{Summary, Tone};
 use crate::domain_status::DomainStatus;
-use crate::page::{count, for_customers};
+use crate::page::count;
 
 pub(crate) struct Remark {
     pub(crate) tone: Tone,
-    pub(crate) text: String,
+    pub(crate) text: Sentence,
     /// Each link's path below `/d/DOMAIN/`, and its text.
     pub(crate) links: Vec<(String, &'static str)>,
     /// The state and number of the expired messages on which the box's buttons act.
@@ -46,7 +46,7 @@ pub(crate) fn of(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
         if messages > named {
             remarks.push(Remark {
                 tone: Tone::Plain,
-                text: format!("Not delivered: {} {how}.", count(messages, "message")),
+                text: format!("Not delivered: {} {how}.", count(messages, "message")).into(),
                 links: vec![(format!("mail?state={}", state.word()), link)],
                 expired: None,
             });
@@ -82,7 +82,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         }
         Kind::LostRecipients { names } => {
             link("recipients", "Show the lost names");
-            remark.text = format!("Recipients: {}", loss_sentence(*names));
+            remark.text = format!("Recipients: {}", loss_sentence(*names)).into();
         }
         Kind::Paused { .. } => link("delivery", "End or prolong the pause"),
         Kind::ServerChange { .. } => link("delivery", "Show or cancel the change"),
@@ -100,17 +100,14 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         | Kind::IssuerUnused
         | Kind::SentWaiting { .. }
         | Kind::HostWaiting { .. } => {
-            remark.text = format!("{} {}", remark.text, kind.fix(domain, Audience::Customer));
+            remark.text = remark.text + " " + kind.fix(domain, Audience::Customer);
             if let Some((path, text)) = cure(kind) {
                 link(path, text);
             }
         }
         _ => return None,
     }
-    Some(Remark {
-        text: for_customers(&remark.text),
-        ..remark
-    })
+    Some(remark)
 }
 
 /// The page that the problem's advice is about. `None`: the portal has nothing that helps.

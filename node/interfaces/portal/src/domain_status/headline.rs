@@ -6,16 +6,16 @@ use std::time::Duration;
 use holdfast_ledger::query::DomainRecord;
 use holdfast_ledger::{KvError, WhileUp};
 use holdfast_mail::released::without_error_numbers;
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Sentence, Timestamp};
+use holdfast_operations::domains::explain::demand_fix;
 use holdfast_operations::domains::state::{Audience, Colour, Kind, Problem};
-use holdfast_operations::mail_search::{State as MailState, Tally};
+use holdfast_operations::mail_search::Tally;
 use holdfast_transport::primary::health;
 
 use super::other_problems::{self, Remark};
-use super::settings_table::{self, SettingRow};
 use crate::Portal;
 use crate::domain_status::DomainStatus;
-use crate::page::{count, count_is, for_customers, grouped, span_in_words};
+use crate::page::{count, count_is, grouped, span_in_words};
 
 const PROTECTED: &str = "Your domain is protected";
 const DOWN: &str = "Your server is down";
@@ -98,7 +98,7 @@ pub(crate) struct Summary {
     /// The colour of the headline, which ignores the alarm.
     pub(crate) tone: Tone,
     pub(crate) headline: String,
-    pub(crate) text: String,
+    pub(crate) text: Sentence,
     /// The last errors from the primary or the network, shown as details.
     pub(crate) reasons: Vec<String>,
     pub(crate) remarks: Vec<Remark>,
@@ -108,16 +108,8 @@ pub(crate) struct Summary {
 /// Why new mail would not be safe.
 pub(crate) struct Alarm {
     pub(crate) headline: &'static str,
-    pub(crate) text: String,
+    pub(crate) text: Sentence,
     pub(crate) is_about_dns: bool,
-}
-
-/// A number with a link to its mail.
-pub(crate) struct Figure {
-    pub(crate) name: &'static str,
-    /// For the link to the list.
-    pub(crate) state: &'static str,
-    pub(crate) number: String,
 }
 
 struct MainPoint {
@@ -136,9 +128,10 @@ impl Summary {
         let MainPoint {
             state,
             headline,
-            mut sentences,
-        } = main_point(&status);
-        sentences.extend(further_points(&status, state));
+            sentences,
+        } = main_point(&domain, &status);
+        let text = Sentence::paragraph(sentences);
+        let text = Sentence::paragraph([text].into_iter().chain(further_points(&status, state)));
         let problems = || status.state.problems.iter();
         let alarm_of = |problem| Alarm::of(&domain, problem, status.now);
         let alarm = problems().find_map(alarm_of);
@@ -156,7 +149,7 @@ impl Summary {
             alarm,
             state,
             headline,
-            text: for_customers(&sentences.join(" ")),
+            text,
             status,
         }
     }
@@ -189,10 +182,6 @@ impl Summary {
         self.alarm.is_none() || self.state != State::Idle || self.tone != Tone::Plain
     }
 
-    pub(crate) fn settings(&self) -> [SettingRow; 5] {
-        settings_table::of(&self.status)
-    }
-
     /// The colour of the whole domain, including the alarm.
     pub(crate) fn colour(&self) -> Tone {
         self.status.state.colour().into()
@@ -200,18 +189,9 @@ impl Summary {
 
     /// The texts of alarm, summary and boxes in one string, for the API.
     pub(crate) fn says(&self) -> String {
-        let alarm = self.alarm.iter().map(|alarm| alarm.text.as_str());
-        let remarks = self.remarks.iter().map(|remark| remark.text.as_str());
-        let all: Vec<&str> = alarm.chain([self.text.as_str()]).chain(remarks).collect();
-        all.join(" ")
-    }
-
-    pub(crate) fn figures(&self) -> [Figure; 4] {
-        MailState::OPEN.map(|state| Figure {
-            name: state.title(),
-            state: state.word(),
-            number: grouped(self.status.tally.of(state)),
-        })
+        let alarm = self.alarm.iter().map(|alarm| alarm.text.clone());
+        let remarks = self.remarks.iter().map(|remark| remark.text.clone());
+        Sentence::paragraph(alarm.chain([self.text.clone()]).chain(remarks)).to_string()
     }
 }
 
@@ -226,20 +206,19 @@ impl Alarm {
             Kind::Unprotected { .. } => "Not protected",
             _ => return None,
         };
-        let since = since.filter(|_| !is_new).map_or_else(String::new, |since| {
-            format!(" This was first seen on {}.", since.minute())
-        });
-        let what = kind.what(now);
-        let fix = kind.fix(domain, Audience::Customer);
+        let mut text = kind.what_for_customers(now);
+        if let Some(since) = since.filter(|_| !is_new) {
+            text = text + " This was first seen on " + since + ".";
+        }
         Some(Self {
             headline,
-            text: for_customers(&format!("{what}{since} {fix}")),
+            text: text + " " + kind.fix(domain, Audience::Customer),
             is_about_dns: matches!(kind, Kind::Unprotected { .. }),
         })
     }
 }
 
-fn main_point(status: &DomainStatus) -> MainPoint {
+fn main_point(domain: &Domain, status: &DomainStatus) -> MainPoint {
     let Tally {
         queued,
         refused,
@@ -256,7 +235,7 @@ fn main_point(status: &DomainStatus) -> MainPoint {
             "The quota is full, so {}. Space becomes free when mail is delivered, or a day after mail is deleted.",
             when_full(status)
         )];
-        sentences.extend((queued > 0).then(|| queued_text(status)));
+        sentences.extend((queued > 0).then(|| queued_text(domain, status)));
         return point(
             State::Full,
             "Full: no new mail is accepted".to_owned(),
@@ -272,7 +251,7 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         } else {
             format!("{} queued", count(queued, "message"))
         };
-        return point(State::Queued, headline, vec![queued_text(status)]);
+        return point(State::Queued, headline, vec![queued_text(domain, status)]);
     }
     if refused > 0 {
         let refusal = format!("Your server refused {}", count(refused, "message"));
@@ -328,25 +307,22 @@ fn main_point(status: &DomainStatus) -> MainPoint {
 }
 
 /// What the owner should know besides the main point.
-fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
+fn further_points(status: &DomainStatus, state: State) -> Vec<Sentence> {
     let Tally {
         refused, on_hold, ..
     } = status.tally;
     let mut points = Vec::new();
     let is_up = status.reach.as_ref().is_some_and(|it| it.down.is_none());
     if is_up && status.policy.pause().is_some() {
-        points.push("Your server is up. End the pause when it is ready for mail.".to_owned());
+        points.push("Your server is up. End the pause when it is ready for mail.".into());
     }
     if refused > 0 && state != State::Refused {
         let messages = count(refused, "message");
         let fate = refused_outlook(status);
-        points.push(format!("Your server refused {messages}. {fate}"));
+        points.push(format!("Your server refused {messages}. {fate}").into());
     }
     if on_hold > 0 && state != State::OnHold {
-        points.push(format!(
-            "{} on hold. {ON_HOLD}",
-            count_is(on_hold, "message")
-        ));
+        points.push(format!("{} on hold. {ON_HOLD}", count_is(on_hold, "message")).into());
     }
     if let Some(soon) = status.state.expiring() {
         let left = soon.first.since(status.now);
@@ -355,30 +331,31 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
         } else {
             format!("in {}", span_in_words(left))
         };
-        points.push(format!(
-            "The oldest message expires {when}, unless it is delivered before."
-        ));
+        points.push(
+            format!("The oldest message expires {when}, unless it is delivered before.").into(),
+        );
         if soon.unnotified > 0 {
             let messages = count(soon.unnotified, "expiring message");
             let or_more = soon.or_more();
-            points.push(format!(
-                "For {messages}{or_more}, the sender will not be told."
-            ));
+            points.push(format!("For {messages}{or_more}, the sender will not be told.").into());
         }
     }
     // While bounced mail is listed, `other_problems.rs` reports it.
     let is_listed = status.tally.finished.bounced > 0;
     if let Some(bounced) = status.bounced.filter(|it| it.messages > 0 && !is_listed) {
         let messages = count(bounced.messages, "message");
-        let since = bounced.since.minute();
-        points.push(format!("Since {since}, {messages} bounced to the sender."));
+        let bounces = format!(", {messages} bounced to the sender.");
+        points.push(Sentence::from("Since ") + bounced.since + bounces);
     }
     for problem in &status.state.problems {
         if let Kind::QuotaHigh { percent } = problem.kind {
-            points.push(format!(
-                "The quota is {percent}% full. When it is full, {}.",
-                when_full(status)
-            ));
+            points.push(
+                format!(
+                    "The quota is {percent}% full. When it is full, {}.",
+                    when_full(status)
+                )
+                .into(),
+            );
         }
     }
     points
@@ -412,14 +389,14 @@ fn progress(status: &DomainStatus) -> Option<(String, String)> {
 }
 
 /// Why queued mail is not delivered, if this problem says so.
-fn obstacle(problem: &Problem, now: Timestamp) -> Option<String> {
+fn obstacle(domain: &Domain, problem: &Problem, now: Timestamp) -> Option<String> {
     let lasted = span_in_words(now.since(problem.since.unwrap_or(now)));
     Some(match &problem.kind {
         Kind::RefusesNodes { demand, .. } => {
             format!(
                 "Your server {}. To have this mail delivered, {}. ",
                 demand.meaning(),
-                demand.fix()
+                demand_fix(*demand, &domain.to_unicode(), Audience::Customer)
             )
         }
         Kind::Stalled { .. } => format!("Your server has accepted no mail for {lasted}. "),
@@ -429,12 +406,12 @@ fn obstacle(problem: &Problem, now: Timestamp) -> Option<String> {
 }
 
 /// Why mail is queued, where it is safe, and when it is delivered.
-fn queued_text(status: &DomainStatus) -> String {
+fn queued_text(domain: &Domain, status: &DomainStatus) -> String {
     let policy = &status.policy;
     let primary = &status.primary;
     let mut problems = status.state.problems.iter();
     let why = problems
-        .find_map(|it| obstacle(it, status.now))
+        .find_map(|it| obstacle(domain, it, status.now))
         .unwrap_or_default();
     let waited = status
         .state

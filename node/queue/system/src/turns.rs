@@ -6,14 +6,15 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 #[derive(Default)]
-pub(crate) struct Turns(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<()>>>>);
+pub struct Turns(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<()>>>>);
 
 impl Turns {
-    pub(crate) const fn new() -> Self {
+    #[must_use]
+    pub const fn new() -> Self {
         Self(parking_lot::Mutex::new(BTreeMap::new()))
     }
 
-    pub(crate) async fn wait(&self, key: &str) -> OwnedMutexGuard<()> {
+    pub async fn wait(&self, key: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.0.lock();
             locks.retain(|_, lock| Arc::strong_count(lock) > 1);

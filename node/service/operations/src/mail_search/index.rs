@@ -8,13 +8,14 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_context::Cluster;
 use holdfast_ledger::customers::inbox::CATCH_ALL;
 use holdfast_ledger::{BATCH_OCTETS, KvError, KvRead, Metered, Seq, State, query};
 use holdfast_mail::{Domain, MessageId, Summary};
-use parking_lot::{Mutex, MutexGuard};
+use holdfast_system::turns::Turns;
+use parking_lot::Mutex;
 
 use super::words::{Text, Words};
-use crate::inbox::turns::Turns;
 
 /// A block ends with this many messages, or when [`BATCH_OCTETS`] were read for it.
 const BLOCK_MAX: usize = 2_048;
@@ -24,40 +25,42 @@ const SMALL_PART: usize = 8;
 const ROWS_AT_ONCE: usize = 64;
 
 /// Of an envelope with more bytes of addresses, the index keeps only hashes.
-const ADDRESS_OCTETS_MAX: usize = 2 << 10;
+const ADDRESS_BYTES_MAX: usize = 2 << 10;
 
 /// The memory of all blocks together. It is enough for about 200,000 messages.
-const OCTETS_MAX: usize = 48 << 20;
+const BYTES_MAX: usize = 48 << 20;
 
 /// A domain's blocks are dropped after this time, so the texts of removed mail do not stay in memory.
 const AGE_MAX: Duration = Duration::from_secs(30 * 60);
 
 #[derive(Default)]
-pub(crate) struct Index {
+pub(super) struct Index {
     domains: Mutex<HashMap<Domain, Blocks>>,
     /// A domain's long searches take turns, so that they share new blocks and occupy only one thread.
     pub(super) turns: Turns,
+    /// Lets one domain at a time be indexed in the background.
+    preparing: Mutex<()>,
 }
 
 struct Blocks {
     /// Keyed by the last position of each block.
     all: BTreeMap<Seq, Arc<Block>>,
-    octets: usize,
+    bytes: usize,
     made_at: Instant,
     used_at: Instant,
 }
 
-pub(crate) struct Block {
+pub(super) struct Block {
     /// The first position of the block's range.
-    pub(crate) first: Seq,
+    pub(super) first: Seq,
     /// Sorted by position.
     texts: Vec<(Seq, Entry)>,
     is_small: bool,
-    octets: usize,
+    bytes: usize,
 }
 
 /// What the index knows of one message.
-pub(crate) struct Entry {
+pub(super) struct Entry {
     text: Text,
     /// The sorted hashes of the mailboxes of a large envelope. Then `text` has none of its addresses.
     mailboxes: Option<Box<[u32]>>,
@@ -65,14 +68,14 @@ pub(crate) struct Entry {
 
 impl Index {
     /// The block with the message at this position.
-    pub(crate) fn block(
+    pub(super) fn block(
         &self,
         view: &dyn KvRead,
         domain: &Domain,
         at: Seq,
     ) -> Result<Arc<Block>, KvError> {
         let mut lowest = Seq(0);
-        if let Some(blocks) = self.domains().get_mut(domain) {
+        if let Some(blocks) = self.domains.lock().get_mut(domain) {
             blocks.used_at = Instant::now();
             let above = blocks.all.range(at..).next();
             if let Some((_, block)) = above.filter(|(_, block)| block.first <= at) {
@@ -91,8 +94,8 @@ impl Index {
     }
 
     /// Whether a long part of the domain's mail is cached.
-    pub(crate) fn has(&self, domain: &Domain) -> bool {
-        let domains = self.domains();
+    pub(super) fn has(&self, domain: &Domain) -> bool {
+        let domains = self.domains.lock();
         let blocks = domains.get(domain);
         blocks.is_some_and(|it| it.all.values().any(|block| !block.is_small))
     }
@@ -100,9 +103,9 @@ impl Index {
     /// Caches `block`, and evicts the least recently used other domains to make room. If this domain alone fills the
     /// index, the block is not cached.
     fn insert(&self, domain: &Domain, last: Seq, block: Arc<Block>) {
-        let octets = block.octets;
-        let mut domains = self.domains();
-        while domains.values().map(|it| it.octets).sum::<usize>() + octets > OCTETS_MAX {
+        let bytes = block.bytes;
+        let mut domains = self.domains.lock();
+        while domains.values().map(|it| it.bytes).sum::<usize>() + bytes > BYTES_MAX {
             let others = domains.iter().filter(|(name, _)| *name != domain);
             let Some(unused) = others
                 .min_by_key(|(_, it)| it.used_at)
@@ -115,7 +118,7 @@ impl Index {
         let now = Instant::now();
         let blocks = domains.entry(domain.clone()).or_insert_with(|| Blocks {
             all: BTreeMap::new(),
-            octets: 0,
+            bytes: 0,
             made_at: now,
             used_at: now,
         });
@@ -123,29 +126,55 @@ impl Index {
             && end < last
             && old.is_small
         {
-            blocks.octets -= old.octets;
+            blocks.bytes -= old.bytes;
             blocks.all.remove(&end);
         }
         // Another request may have read this range meanwhile.
         let next = blocks.all.range(block.first..).next();
         if next.is_none_or(|(_, next)| last < next.first) {
-            blocks.octets += octets;
+            blocks.bytes += bytes;
             blocks.all.insert(last, block);
         }
     }
+}
 
-    /// Frees the blocks that are too old. Never returns.
-    pub(crate) async fn expire_blocks(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep(AGE_MAX / 30).await;
-            self.domains()
-                .retain(|_, it| it.made_at.elapsed() < AGE_MAX);
+/// Frees the blocks that are too old. Never returns.
+pub async fn expire_index(cluster: Cluster) {
+    let index = cluster.cache::<Index>();
+    loop {
+        tokio::time::sleep(AGE_MAX / 30).await;
+        let mut domains = index.domains.lock();
+        domains.retain(|_, it| it.made_at.elapsed() < AGE_MAX);
+    }
+}
+
+/// Fills the index for a long list in the background, because the person who looks at it will search next.
+pub fn prepare_index(cluster: &Cluster, domain: &Domain, messages: u64) {
+    /// A search through fewer messages is quick without the index.
+    const LONG: u64 = 5_000;
+    /// About this many blocks fit into the index.
+    const BLOCKS_MAX: usize = 150;
+    let index = cluster.cache::<Index>();
+    if messages < LONG || index.has(domain) {
+        return;
+    }
+    let (cluster, domain) = (cluster.clone(), domain.clone());
+    tokio::task::spawn_blocking(move || {
+        let Some(_alone) = index.preparing.try_lock() else {
+            return Ok(());
+        };
+        let states = [State::OPEN, State::FINISHED].concat();
+        let mut before = Seq(u64::MAX);
+        for _ in 0..BLOCKS_MAX {
+            let view = cluster.view();
+            let Some(newest) = query::positions(&view, &domain, &states, before, 1)?.pop() else {
+                break;
+            };
+            before = index.block(&view, &domain, newest)?.first;
         }
-    }
-
-    fn domains(&self) -> MutexGuard<'_, HashMap<Domain, Blocks>> {
-        self.domains.lock()
-    }
+        // An error is dropped here: a search reads the same rows, and reports it.
+        Ok::<_, KvError>(())
+    });
 }
 
 impl Block {
@@ -178,24 +207,24 @@ impl Block {
         texts.shrink_to_fit();
         let is_small =
             texts.len() < BLOCK_MAX / SMALL_PART && batch.octets() < BATCH_OCTETS / SMALL_PART;
-        let entries = texts.iter().map(|(_, it)| size_of::<Seq>() + it.octets());
-        let octets = size_of::<Self>() + entries.sum::<usize>();
+        let entries = texts.iter().map(|(_, it)| size_of::<Seq>() + it.bytes());
+        let bytes = size_of::<Self>() + entries.sum::<usize>();
         Ok(Self {
             first,
             texts,
             is_small,
-            octets,
+            bytes,
         })
     }
 
     /// Whether the message at `seq` is a candidate. A message that the block does not know is one.
-    pub(crate) fn may_match(&self, seq: Seq, matches: impl Fn(&Entry) -> bool) -> bool {
+    pub(super) fn may_match(&self, seq: Seq, matches: impl Fn(&Entry) -> bool) -> bool {
         let found = self.texts.binary_search_by_key(&seq, |(seq, _)| *seq);
         found.ok().is_none_or(|at| matches(&self.texts[at].1))
     }
 
     /// Skips the messages below `before` that do not match, and returns the new exclusive upper bound of the search.
-    pub(crate) fn skip(&self, before: Seq, matches: impl Fn(&Entry) -> bool) -> Seq {
+    pub(super) fn skip(&self, before: Seq, matches: impl Fn(&Entry) -> bool) -> Seq {
         let earlier = &self.texts[..self.texts.partition_point(|(seq, _)| *seq < before)];
         let next = earlier.iter().rfind(|(_, text)| matches(text));
         next.map_or(self.first, |(seq, _)| Seq(seq.0 + 1))
@@ -218,43 +247,43 @@ impl Entry {
             && let Some(envelope) = query::envelope_texts(view, id)?
         {
             let addresses = envelope.addresses.iter().map(String::as_str).collect();
-            return Ok(Some(Self::of(envelope.summary.as_deref(), addresses)));
+            return Ok(Some(Self::new(envelope.summary.as_deref(), addresses)));
         }
         Ok(finished.map(|mail| {
             let to = mail.recipients.iter().map(|to| to.address.as_str());
             let addresses = to.chain([mail.reverse_path.as_str()]).collect();
-            Self::of(mail.summary.as_deref(), addresses)
+            Self::new(mail.summary.as_deref(), addresses)
         }))
     }
 
-    fn of(summary: Option<&Summary>, mut addresses: Vec<&str>) -> Self {
-        let octets: usize = addresses.iter().map(|address| address.len()).sum();
-        let mailboxes = (octets > ADDRESS_OCTETS_MAX).then(|| {
+    fn new(summary: Option<&Summary>, mut addresses: Vec<&str>) -> Self {
+        let bytes: usize = addresses.iter().map(|address| address.len()).sum();
+        let mailboxes = (bytes > ADDRESS_BYTES_MAX).then(|| {
             let mut hashes: Box<[u32]> = addresses.drain(..).map(mailbox_hash).collect();
             hashes.sort_unstable();
             hashes
         });
         Self {
-            text: Text::of(summary, addresses),
+            text: Text::new(summary, addresses),
             mailboxes,
         }
     }
 
     /// If this returns false, no address of the envelope has the local part `name`, with or without an extension.
-    pub(crate) fn may_be_for(&self, name: &str) -> bool {
+    pub(super) fn may_be_for(&self, name: &str) -> bool {
         match &self.mailboxes {
             Some(all) => name == CATCH_ALL || all.binary_search(&mailbox_hash(name)).is_ok(),
             None => self.text.may_be_for(name),
         }
     }
 
-    pub(crate) fn may_have(&self, words: &Words, with_envelope: bool) -> bool {
-        with_envelope && self.mailboxes.is_some() || words.are_in(&self.text, with_envelope)
+    pub(super) fn may_have(&self, words: &Words) -> bool {
+        self.mailboxes.is_some() || words.are_in(&self.text)
     }
 
-    fn octets(&self) -> usize {
+    fn bytes(&self) -> usize {
         let hashes = self.mailboxes.as_deref().map_or(0, size_of_val);
-        self.text.octets() + size_of_val(&self.mailboxes) + hashes
+        self.text.bytes() + size_of_val(&self.mailboxes) + hashes
     }
 }
 

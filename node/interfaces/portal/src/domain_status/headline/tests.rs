@@ -3,10 +3,11 @@ use holdfast_ledger::{FateCounts, Policy};
 use holdfast_mail::NodeId;
 use holdfast_operations::domains::state::backlog::Expiring;
 use holdfast_operations::domains::state::{DomainState, Obstacle, Progress};
+use holdfast_operations::mail_search::State as MailState;
 
 use super::*;
-use crate::customer::settings::grace::Grace;
 use crate::domain_status::Bounced;
+use crate::domain_status::grace::Grace;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
@@ -248,9 +249,20 @@ fn the_headline_says_what_matters_most() {
     for (status, state, tone, headline, part) in stories {
         let summary = summary(status);
         assert_eq!(summary.headline, headline, "{}", summary.text);
-        assert!(summary.text.contains(part), "{part}: {}", summary.text);
+        let text = summary.text.to_string();
+        assert!(text.contains(part), "{part}: {text}");
         assert_eq!((summary.state, summary.tone), (state, tone), "{headline}");
     }
+}
+
+#[test]
+fn the_reply_of_a_server_is_shown_as_it_is() {
+    let reply = "451 Mailbox node EX02 is offline, the cluster has no quorum";
+    let status = DomainStatus {
+        last_reply: reply.to_owned(),
+        ..queued(1)
+    };
+    assert!(summary(status).reasons[0].ends_with(reply));
 }
 
 #[test]
@@ -336,7 +348,7 @@ fn a_change_that_may_be_a_mistake_is_shown() {
         until: NOW,
         messages: 3,
         in_grace: 2,
-        text: "A day of grace".to_owned(),
+        text: "A day of grace".into(),
     };
     let shortened = Kind::Shortened {
         grace: holdfast_ledger::Grace {
@@ -434,7 +446,7 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
             "while you receive it here",
         ),
     ] {
-        let text = summary(status).text;
+        let text = summary(status).text.to_string();
         assert!(text.contains(part), "{part}: {text}");
     }
 }
@@ -462,7 +474,7 @@ fn the_owner_is_warned_before_the_quota_is_full() {
         (Tone::Waiting, Some(97))
     );
     assert_eq!(nearly.status.quota_text(), "97 of 100 messages");
-    let text = &nearly.text;
+    let text = nearly.text.to_string();
     assert!(
         text.contains("97% full. When it is full, senders"),
         "{text}"
@@ -470,6 +482,6 @@ fn the_owner_is_warned_before_the_quota_is_full() {
     for (for_good, fate) in [(false, "try again later"), (true, "gets it back")] {
         let full = of(100, for_good, Kind::Full { for_good });
         assert_eq!((full.state, full.tone), (State::Full, Tone::Bad));
-        assert!(full.text.contains(fate), "{}", full.text);
+        assert!(full.text.to_string().contains(fate), "{}", full.text);
     }
 }
