@@ -167,7 +167,7 @@ pub enum Sender {
 
 impl Sender {
     #[must_use]
-    pub fn of(reverse_path: &str) -> Self {
+    pub fn from_envelope(reverse_path: &str) -> Self {
         let all = [Self::Null, Self::Shaky, Self::Unknown, Self::Forged];
         let domain = crate::history::domain_of(reverse_path);
         let found = all.into_iter().find(|sender| sender.domain() == domain);

@@ -35,7 +35,7 @@ pub struct Figures {
 
 impl Figures {
     #[must_use]
-    pub fn of(seed: u64, history: &History, report: &Report) -> Self {
+    pub fn from_history(seed: u64, history: &History, report: &Report) -> Self {
         let mut figures = Self {
             seed,
             acknowledged: history.acknowledged(),
@@ -174,7 +174,7 @@ mod tests {
             delivered(1, TO),
             delivered(1, TO),
         ]);
-        let mut figures = Figures::of(7, &run, &check(&run));
+        let mut figures = Figures::from_history(7, &run, &check(&run));
         assert_eq!((figures.acknowledged, figures.delivered), (1, 2));
         assert_eq!(figures.duplicates, 1);
         figures.add(&figures.clone());
@@ -200,7 +200,7 @@ mod tests {
     #[test]
     fn what_was_broken_is_told() {
         let run = history(&[attempt(1, 1, TO), replied(1, 250)]);
-        let figures = Figures::of(7, &run, &check(&run));
+        let figures = Figures::from_history(7, &run, &check(&run));
         assert!(figures.broken[0].starts_with("acknowledged mail lost: 1 times"));
     }
 }

@@ -59,7 +59,7 @@ fn end_process(data_dir: &Path, why: &str) {
     // A second thread that fails must not exit while the first one restarts the process.
     let _exit_lock = EXIT_LOCK.lock();
     let data_dir = data_dir.display();
-    if Severity::of(why) == Severity::Final {
+    if Severity::from_error(why) == Severity::Final {
         tracing::error!(%data_dir, "this node stops at once: {why}");
     } else {
         tracing::error!(%data_dir, "this node stops at once and starts again; no mail is lost: {why}");

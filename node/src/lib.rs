@@ -72,7 +72,7 @@ async fn run(path: &Path, config: Config) -> Result<(), ServeError> {
         Err(error) => Err(error),
     };
     if let Err(error) = &outcome
-        && let Severity::Waits(what) = Severity::of(&error.to_string())
+        && let Severity::Waits(what) = Severity::from_error(&error.to_string())
     {
         tracing::error!("this node starts again: {what}. {error}");
         supervisor::restart();

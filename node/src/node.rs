@@ -201,7 +201,7 @@ impl Node {
                 Ok(stores) => return Ok(stores),
                 Err(error) => error,
             };
-            let Severity::Waits(what) = Severity::of(&error.to_string()) else {
+            let Severity::Waits(what) = Severity::from_error(&error.to_string()) else {
                 return Err(error.into());
             };
             tracing::warn!(
@@ -272,7 +272,7 @@ fn open_admin_socket(config: &Config, admin: &Admin) -> Result<(), ServeError> {
     let open = move || admin.serve(&path);
     match open() {
         Ok(()) => {}
-        Err(error) if Severity::of(&error.to_string()).is_waiting() => {
+        Err(error) if Severity::from_error(&error.to_string()).is_waiting() => {
             tracing::warn!(
                 "the admin socket {} cannot be created yet, and is tried again: {error}",
                 socket.display()

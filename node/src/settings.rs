@@ -78,7 +78,7 @@ impl LiveSettings {
     pub(super) fn new(config: &Config, cluster: &Cluster, clients: ClientSettings) -> Self {
         cluster.set_certificate(clients.public);
         let mut delivery = delivery::Options::default();
-        delivery.relay_via = Relay::of(&config.courier).map(Arc::new);
+        delivery.relay_via = Relay::from_courier(&config.courier).map(Arc::new);
         delivery.set(&config.courier);
         Self {
             atrn_tls: Arc::new(ArcSwap::from_pointee(clients.inbound.tls.clone())),

@@ -528,7 +528,7 @@ impl Run {
         let history = self.recorder.history();
         let report = invariants::check(&history);
         eprintln!("{report}");
-        Figures::of(self.seed, &history, &report).leave();
+        Figures::from_history(self.seed, &history, &report).leave();
         let untried: Vec<_> = tried.iter().filter(|rule| !report.is_tried(rule)).collect();
         if !report.is_broken() && untried.is_empty() {
             return;

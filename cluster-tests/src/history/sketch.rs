@@ -110,5 +110,5 @@ pub(crate) fn shared(history: &History) -> History {
 }
 
 fn digest(attempt: u64) -> Digest {
-    Digest::of(&attempt.to_be_bytes())
+    Digest::compute(&attempt.to_be_bytes())
 }

@@ -82,7 +82,7 @@ pub enum Verdict {
 
 impl Verdict {
     /// The verdict after `tried` cases, with those that broke the rule.
-    fn of(tried: usize, broken: Vec<String>) -> Self {
+    fn new(tried: usize, broken: Vec<String>) -> Self {
         match (tried, broken.is_empty()) {
             (_, false) => Self::Broken { how: broken },
             (0, true) => Self::Unknown,

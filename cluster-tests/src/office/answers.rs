@@ -87,7 +87,7 @@ fn send(desk: &Desk, from: &str, cookie: &str, key: &str) {
                 reverse_path: from.to_owned(),
                 parameters: Vec::new(),
                 recipients,
-                digest: Digest::of(TEXT.as_bytes()),
+                digest: Digest::compute(TEXT.as_bytes()),
             },
             None => Event::Repeated { attempt, node },
         });

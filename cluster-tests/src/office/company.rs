@@ -24,8 +24,8 @@ const LIST_EVERY: Duration = Duration::from_secs(20);
 
 /// So many people download, and as many others send.
 const TRANSFERS: usize = 20;
-const DOWNLOAD_OCTETS: usize = 20_000_000;
-const UPLOAD_OCTETS: usize = 15_000_000;
+const DOWNLOAD_BYTES: usize = 20_000_000;
+const UPLOAD_BYTES: usize = 15_000_000;
 /// The time for a piece of 16 KiB on a line with 130 kbit/s.
 const SLOW_PIECE: Duration = Duration::from_secs(1);
 
@@ -43,11 +43,11 @@ struct Lines {
 }
 
 impl Lines {
-    /// A line that becomes slow after so many octets.
-    fn slow_after(&self, octets: usize) -> impl FnMut(usize) {
+    /// A line that becomes slow after so many bytes.
+    fn slow_after(&self, bytes: usize) -> impl FnMut(usize) {
         let mut is_counted = false;
         move |moved| {
-            if moved >= octets && !self.are_fast.load(Ordering::Relaxed) {
+            if moved >= bytes && !self.are_fast.load(Ordering::Relaxed) {
                 self.slow
                     .fetch_add(usize::from(!is_counted), Ordering::Relaxed);
                 is_counted = true;
@@ -146,7 +146,7 @@ impl Company {
     /// Some people download a large file, and others send one. `meanwhile` runs when all of them are in the middle of
     /// it. Their lines stay slow until it has returned, and [`Self::watch_lists`] has shown a list for each person.
     pub fn move_large_files<T>(&self, meanwhile: impl FnOnce() -> T) -> T {
-        let file = noise(DOWNLOAD_OCTETS);
+        let file = noise(DOWNLOAD_BYTES);
         let message = format!("/inbox/mail/{}", self.get_mail_for_all(&file));
         let lists_before = self.lists_shown.load(Ordering::Relaxed);
         let lines = Lines::default();
@@ -157,7 +157,7 @@ impl Company {
                 scope.spawn(|| download(person, &message, &file, &lines));
             }
             for person in &self.people[TRANSFERS..2 * TRANSFERS] {
-                scope.spawn(|| send(person, &file[..UPLOAD_OCTETS], &lines));
+                scope.spawn(|| send(person, &file[..UPLOAD_BYTES], &lines));
             }
             wait_for_many(2 * TRANSFERS, "slow transfers", || {
                 lines.slow.load(Ordering::Relaxed)

@@ -188,25 +188,25 @@ impl Neighbour {
         contents.iter().map(id).collect()
     }
 
-    /// A stranger's message of so many octets for the domain. Returns the last reply.
+    /// A stranger's message of so many bytes for the domain. Returns the last reply.
     #[must_use]
-    pub fn get_mail(node: &Node, octets: usize) -> String {
+    pub fn get_mail(node: &Node, bytes: usize) -> String {
         bring(
             Secure::connect(node.smtp),
             "",
             &[format!("joe@{NOISY}")],
-            &large(octets),
+            &large(bytes),
         )
     }
 
     /// The customer sends one to its own server, which is down. Returns the last reply.
     #[must_use]
-    pub fn send_mail(node: &Node, octets: usize) -> String {
+    pub fn send_mail(node: &Node, bytes: usize) -> String {
         let mut session = Secure::connect(node.submission.expect("a port"));
         session.ask("EHLO office.noisy.test");
         session.log_in((NAME, PASSWORD));
         let own = format!("joe@{NOISY}");
-        bring(session, &own, std::slice::from_ref(&own), &large(octets))
+        bring(session, &own, std::slice::from_ref(&own), &large(bytes))
     }
 
     /// Bounces or purges one message with the API. Returns the answer. The customer's other requests may be in the way.
@@ -223,8 +223,8 @@ impl Neighbour {
 }
 
 /// No store can pack it.
-pub(super) fn noise(octets: usize) -> Vec<u8> {
-    let mut bytes = vec![0; octets];
+pub(super) fn noise(len: usize) -> Vec<u8> {
+    let mut bytes = vec![0; len];
     blake3::Hasher::new().finalize_xof().fill(&mut bytes);
     bytes
 }
@@ -237,8 +237,8 @@ pub(super) fn in_base64(bytes: &[u8]) -> String {
     Vec::from_iter(lines).join("\r\n")
 }
 
-fn large(octets: usize) -> String {
-    format!("Subject: more\r\n\r\n{}", in_base64(&noise(octets / 4 * 3)))
+fn large(bytes: usize) -> String {
+    format!("Subject: more\r\n\r\n{}", in_base64(&noise(bytes / 4 * 3)))
 }
 
 /// Sends a message, and returns the last reply.

@@ -107,8 +107,8 @@ impl Tenant {
             &["rsa", "-in", &self.key_file, "-noout", "-modulus"],
         );
         let hex = said.trim().trim_start_matches("Modulus=");
-        let octet = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
-        URL_SAFE_NO_PAD.encode(Vec::from_iter((0..hex.len()).step_by(2).map(octet)))
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
+        URL_SAFE_NO_PAD.encode(Vec::from_iter((0..hex.len()).step_by(2).map(byte)))
     }
 
     fn token(&self, login: &str, code: &str) -> Answer {

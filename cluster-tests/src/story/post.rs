@@ -68,7 +68,7 @@ fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str) -> Answe
     answer
 }
 
-/// Announces a message of `size` octets in MAIL, and does not send it. Returns the answer to RCPT, or an earlier
+/// Announces a message of `size` bytes in MAIL, and does not send it. Returns the answer to RCPT, or an earlier
 /// refusal.
 #[must_use]
 pub fn offer(address: SocketAddr, from: &str, to: &str, size: u64) -> Answer {

@@ -16,13 +16,13 @@ use super::web::{FORM, encoded, line};
 use crate::harness::PATIENCE;
 
 /// A body moves in pieces of this size.
-const PIECE_OCTETS: usize = 16 << 10;
+const PIECE_BYTES: usize = 16 << 10;
 /// The kernel's buffers are small, so that the node notices a slow line.
-const BUFFER_OCTETS: usize = 128 << 10;
+const BUFFER_BYTES: usize = 128 << 10;
 
 type Connection = BufReader<StreamOwned<ClientConnection, TcpStream>>;
 
-/// Is called before each piece of a body, with the octets that have moved so far. A slow line waits in it.
+/// Is called before each piece of a body, with the bytes that have moved so far. A slow line waits in it.
 type Pace<'a> = &'a mut dyn FnMut(usize);
 
 pub(crate) struct Tab {
@@ -88,7 +88,7 @@ impl Tab {
             let out = connection.get_mut();
             out.write_all(head.as_bytes())?;
             let mut sent = 0;
-            for piece in body.iter().flat_map(|part| part.chunks(PIECE_OCTETS)) {
+            for piece in body.iter().flat_map(|part| part.chunks(PIECE_BYTES)) {
                 pace(sent);
                 out.write_all(piece)?;
                 sent += piece.len();
@@ -129,8 +129,8 @@ impl Tab {
 
     fn connect(&self) -> io::Result<Connection> {
         let socket = Socket::new(Domain::for_address(self.to), Type::STREAM, None)?;
-        socket.set_recv_buffer_size(BUFFER_OCTETS)?;
-        socket.set_send_buffer_size(BUFFER_OCTETS)?;
+        socket.set_recv_buffer_size(BUFFER_BYTES)?;
+        socket.set_send_buffer_size(BUFFER_BYTES)?;
         // Large requests wait for each other at the node.
         socket.set_read_timeout(Some(3 * PATIENCE))?;
         socket.set_write_timeout(Some(3 * PATIENCE))?;
@@ -156,10 +156,10 @@ fn append(
     to: &mut Vec<u8>,
     pace: Pace<'_>,
 ) -> io::Result<()> {
-    let mut buffer = [0; PIECE_OCTETS];
-    for done in (0..length).step_by(PIECE_OCTETS) {
+    let mut buffer = [0; PIECE_BYTES];
+    for done in (0..length).step_by(PIECE_BYTES) {
         pace(to.len());
-        let piece = &mut buffer[..PIECE_OCTETS.min(length - done)];
+        let piece = &mut buffer[..PIECE_BYTES.min(length - done)];
         from.read_exact(piece)?;
         to.extend_from_slice(piece);
     }

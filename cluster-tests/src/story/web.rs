@@ -227,10 +227,10 @@ impl Web {
         }
     }
 
-    /// Announces a form of this length, and sends only `sent` octets of it.
-    pub(crate) fn announce(&self, path: &str, octets: usize, sent: usize) -> OpenPage {
+    /// Announces a form of this length, and sends only `sent` bytes of it.
+    pub(crate) fn announce(&self, path: &str, bytes: usize, sent: usize) -> OpenPage {
         let head = self.request("POST", path, FORM, "");
-        let head = head.replace("Content-Length: 0", &format!("Content-Length: {octets}"));
+        let head = head.replace("Content-Length: 0", &format!("Content-Length: {bytes}"));
         let (client, _) = self.ask(&(head + &"a".repeat(sent)));
         OpenPage {
             _client: client,

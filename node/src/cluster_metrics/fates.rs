@@ -24,7 +24,7 @@ pub(super) struct Fates {
 }
 
 impl Fates {
-    pub(super) fn of(view: &dyn KvRead, now: Timestamp) -> Result<Self, KvError> {
+    pub(super) fn read(view: &dyn KvRead, now: Timestamp) -> Result<Self, KvError> {
         let losses = query::losses(view, LABELLED_MAX)?.into_iter();
         Ok(Self {
             recipients: query::fates(view)?,

@@ -107,10 +107,10 @@ impl Collector for ClusterMetrics {
         )?;
         let view = self.cluster.view();
         let read = drills(&view).and_then(|drills| {
-            let fates = Fates::of(&view, self.cluster.ledger_now())?;
+            let fates = Fates::read(&view, self.cluster.ledger_now())?;
             Ok((
                 drills,
-                Queue::of(&view, self.cluster.ledger_now())?,
+                Queue::read(&view, self.cluster.ledger_now())?,
                 fates,
                 query::queued_notices(&view)?,
             ))
@@ -345,7 +345,7 @@ struct Queue {
 
 impl Queue {
     /// Reads each domain with queued mail once, because each has a queue of its own.
-    fn of(view: &View, now: holdfast_mail::Timestamp) -> Result<Self, holdfast_ledger::KvError> {
+    fn read(view: &View, now: holdfast_mail::Timestamp) -> Result<Self, holdfast_ledger::KvError> {
         let mut queue = Self {
             total: query::total(view)?,
             ..Self::default()

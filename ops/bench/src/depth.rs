@@ -151,7 +151,7 @@ impl Outage {
         let cpu = self.sandbox.cpu_time()?;
         let begin = Instant::now();
         self.send(messages)?;
-        Ok(Cost::of(
+        Ok(Cost::per_message(
             messages,
             begin.elapsed(),
             self.sandbox.cpu_time()? - cpu,
@@ -173,7 +173,7 @@ impl Outage {
             let cpu = self.sandbox.cpu_time()? - cpu;
             drop(sink);
             joined(moved)?;
-            Ok(Cost::of(messages, took?, cpu))
+            Ok(Cost::per_message(messages, took?, cpu))
         })
     }
 
@@ -221,7 +221,7 @@ impl Outage {
 }
 
 impl Cost {
-    fn of(messages: usize, took: Duration, cpu: Duration) -> Self {
+    fn per_message(messages: usize, took: Duration, cpu: Duration) -> Self {
         Self {
             per_second: rate(messages, took),
             cpu_ms: cpu.as_secs_f64() * 1e3 / messages as f64,

@@ -41,7 +41,7 @@ impl Session {
         Ok(self)
     }
 
-    /// Sends a message. `data` ends with the final dot. Returns the time from its first octet to the 250.
+    /// Sends a message. `data` ends with the final dot. Returns the time from its first byte to the 250.
     pub(crate) fn send_to(&mut self, sender: &str, to: &str, data: &[u8]) -> io::Result<Duration> {
         self.ask(format!("MAIL FROM:<{sender}>\r\n").as_bytes(), "250")?;
         self.ask(format!("RCPT TO:<{to}>\r\n").as_bytes(), "250")?;

@@ -12,7 +12,7 @@ pub const ROLES: &[(&str, i32)] = &include!(concat!(env!("OUT_DIR"), "/roles.rs"
 impl ErrorDetail {
     const KEY: &str = "holdfast-error-bin";
 
-    pub fn of(status: &tonic::Status) -> Option<Self> {
+    pub fn from_status(status: &tonic::Status) -> Option<Self> {
         Self::decode(status.metadata().get_bin(Self::KEY)?.to_bytes().ok()?).ok()
     }
 

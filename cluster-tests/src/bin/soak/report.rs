@@ -11,7 +11,7 @@ use crate::process::log_name;
 
 /// `jobs` are all that exist, whatever the filter. `ignored` is the output of `ops/dev/ignored`.
 pub(crate) fn report(journal: &Journal, jobs: &[Job], ignored: &str) -> String {
-    let all = Sum::of(&journal.runs);
+    let all = Sum::from_runs(&journal.runs);
     let open = Vec::from_iter(jobs.iter().filter(|job| journal.is_open(job)));
     let killed = |mutant: &&Job| {
         let last = journal.runs.iter().rfind(|run| run.trial.job == **mutant);
@@ -67,7 +67,7 @@ struct Sum {
 }
 
 impl Sum {
-    fn of<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
+    fn from_runs<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
         let mut sum = Self::default();
         for run in runs {
             sum.runs += 1;
@@ -116,7 +116,7 @@ fn parts(journal: &Journal) -> String {
             part.seed,
             part.filter,
             journal.seconds_of(index) / 3600.0,
-            Sum::of(journal.runs.iter().filter(|run| run.part == index)).cells(),
+            Sum::from_runs(journal.runs.iter().filter(|run| run.part == index)).cells(),
         );
     }
     table
@@ -166,7 +166,7 @@ fn tests(journal: &Journal) -> String {
     );
     for (job, runs) in by_job {
         let name = job.name().replace('_', " ");
-        let sum = Sum::of(runs);
+        let sum = Sum::from_runs(runs);
         let each = sum.seconds / sum.runs as f64;
         table += &format!("| {name} | {} | {each:.0} |\n", sum.cells());
     }

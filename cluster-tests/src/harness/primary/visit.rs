@@ -347,7 +347,7 @@ impl Visit {
             reverse_path: mail.sender.unwrap_or_default(),
             parameters: mail.parameters,
             recipients: mail.recipients,
-            digest: Digest::of(text),
+            digest: Digest::compute(text),
         });
         number
     }

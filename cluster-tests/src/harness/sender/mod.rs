@@ -345,7 +345,7 @@ impl Session {
             self.wire.write(&payload)?;
             stage = Stage::AfterTheDot;
             let code = self.wire.reply()?;
-            self.cause = Cause::of(&self.wire.said);
+            self.cause = Cause::from_reply(&self.wire.said);
             Ok(code)
         })();
         match ended {
@@ -392,7 +392,7 @@ impl Session {
             last = self.wire.reply()?;
             if last >= 300 && refused.is_none() {
                 refused = Some(last);
-                self.cause = Cause::of(&self.wire.said);
+                self.cause = Cause::from_reply(&self.wire.said);
             }
         }
         Ok(refused.unwrap_or(last))
@@ -400,7 +400,7 @@ impl Session {
 }
 
 impl Cause {
-    fn of(reply: &str) -> Self {
+    fn from_reply(reply: &str) -> Self {
         let last = reply.lines().last().unwrap_or_default();
         // RFC 3463 section 3.3: "X.2.2 Mailbox full".
         if last.starts_with("452 4.2.2 ") || last.starts_with("552 5.2.2 ") {
@@ -457,6 +457,6 @@ fn record_attempt(
         reverse_path: letter.reverse_path.clone(),
         parameters: letter.parameters.clone(),
         recipients: letter.recipients.clone(),
-        digest: Digest::of(text),
+        digest: Digest::compute(text),
     });
 }

@@ -57,7 +57,7 @@ pub fn check(history: &History) -> Verdict {
         })
         .collect();
     gone.sort();
-    Verdict::of(at_risk.len(), gone)
+    Verdict::new(at_risk.len(), gone)
 }
 
 #[cfg(test)]

@@ -196,7 +196,7 @@ pub fn check(history: &History) -> Verdict {
             _ => {}
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 impl Stored {

@@ -53,7 +53,7 @@ pub fn check(history: &History) -> Verdict {
             )
         })
         .collect();
-    Verdict::of(answered.len(), refused)
+    Verdict::new(answered.len(), refused)
 }
 
 #[cfg(test)]

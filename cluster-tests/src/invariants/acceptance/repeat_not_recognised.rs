@@ -51,7 +51,7 @@ pub fn check(history: &History) -> Verdict {
     let twice = twice.filter(|case| Some(*case) != by_chance);
     let twice = twice
         .map(|(attempt, ids)| format!("attempt {} and its repeat arrived as {ids:?}", attempt.0));
-    Verdict::of(repeated.len(), twice.collect())
+    Verdict::new(repeated.len(), twice.collect())
 }
 
 /// By the clocks of the nodes, which notice a new time a moment after the history has it. An id begins with its time

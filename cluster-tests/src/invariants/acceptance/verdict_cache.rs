@@ -38,7 +38,7 @@ pub fn check(history: &History) -> Verdict {
         + tally.known_while_up
         + tally.refreshed_in_vain
         + tally.unknown_while_away;
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 #[must_use]
@@ -47,7 +47,7 @@ pub fn tally(history: &History) -> Tally {
 }
 
 fn judged(history: &History) -> (Tally, Vec<String>) {
-    let record = Record::of(history);
+    let record = Record::from_history(history);
     let mut tally = Tally::default();
     let mut broken = Vec::new();
     for naming in &record.namings {
@@ -110,7 +110,7 @@ enum Outcome {
 }
 
 impl<'a> Record<'a> {
-    fn of(history: &'a History) -> Self {
+    fn from_history(history: &'a History) -> Self {
         let disturbances = history.disturbances();
         let mut record = Self {
             history,

@@ -32,7 +32,7 @@ pub fn check(history: &History) -> Verdict {
             }
         }
     }
-    Verdict::of(promised, lost)
+    Verdict::new(promised, lost)
 }
 
 #[cfg(test)]

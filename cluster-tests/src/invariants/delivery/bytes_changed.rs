@@ -16,7 +16,7 @@ pub fn check(history: &History) -> Verdict {
             )
         })
         .collect();
-    Verdict::of(pairs.len(), changed)
+    Verdict::new(pairs.len(), changed)
 }
 
 #[cfg(test)]
@@ -33,7 +33,7 @@ mod tests {
         let Event::Delivered { digest, .. } = &mut damaged else {
             unreachable!()
         };
-        *digest = Digest::of(b"something else");
+        *digest = Digest::compute(b"something else");
         let events = [
             attempt(1, 1, TO),
             replied(1, 250),

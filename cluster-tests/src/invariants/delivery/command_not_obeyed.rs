@@ -39,7 +39,7 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
     let waits = history.waits();
     let tried = bans.iter().filter(|ban| ban.is_tried(history, &waits));
     let broken = bans.iter().filter_map(|ban| ban.breach(history));
-    Verdict::of(tried.count(), broken.collect())
+    Verdict::new(tried.count(), broken.collect())
 }
 
 fn bans(history: &History, under_way: f64) -> Vec<Ban<'_>> {

@@ -38,7 +38,7 @@ pub fn check(history: &History) -> Verdict {
             )
         })
         .collect();
-    Verdict::of(refused.len(), delivered)
+    Verdict::new(refused.len(), delivered)
 }
 
 #[cfg(test)]

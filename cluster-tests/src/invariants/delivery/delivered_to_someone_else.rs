@@ -25,7 +25,7 @@ pub fn check(history: &History) -> Verdict {
             }
         }
     }
-    Verdict::of(tried, strayed)
+    Verdict::new(tried, strayed)
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ pub fn check(history: &History) -> Verdict {
         }
     }
     surplus.sort();
-    Verdict::of(tried, surplus)
+    Verdict::new(tried, surplus)
 }
 
 #[cfg(test)]

@@ -106,7 +106,7 @@ pub fn check(history: &History) -> Verdict {
             }
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ pub fn check(history: &History) -> Verdict {
             ));
         }
     }
-    Verdict::of(deliveries.len(), changed)
+    Verdict::new(deliveries.len(), changed)
 }
 
 #[cfg(test)]

@@ -133,7 +133,7 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
             }
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 impl Flow {

@@ -66,7 +66,7 @@ pub fn check(history: &History) -> Verdict {
             }
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 /// When the primary may have hindered a message of this sender.

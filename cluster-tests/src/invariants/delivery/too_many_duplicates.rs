@@ -66,7 +66,7 @@ pub fn check(history: &History) -> Verdict {
             messages.len()
         )
     });
-    Verdict::of(again.len(), many.collect())
+    Verdict::new(again.len(), many.collect())
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub fn check(history: &History) -> Verdict {
             )),
         })
         .collect();
-    Verdict::of(deliveries.len(), unexpected)
+    Verdict::new(deliveries.len(), unexpected)
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub fn check(history: &History) -> Verdict {
             apart.push(format!("after entry {applied}: {by_hash:?}"));
         }
     }
-    Verdict::of(tried, apart)
+    Verdict::new(tried, apart)
 }
 
 #[cfg(test)]

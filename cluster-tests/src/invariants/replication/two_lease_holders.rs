@@ -91,7 +91,7 @@ pub fn check(history: &History) -> Verdict {
             _ => {}
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 #[cfg(test)]

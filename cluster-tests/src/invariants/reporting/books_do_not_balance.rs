@@ -79,7 +79,7 @@ pub fn check(history: &History) -> Verdict {
     }
     // A report shows only the first cases. They should be of different kinds.
     broken.sort_by_key(|(earlier, _)| *earlier);
-    Verdict::of(tried, broken.into_iter().map(|(_, case)| case).collect())
+    Verdict::new(tried, broken.into_iter().map(|(_, case)| case).collect())
 }
 
 /// One acknowledged recipient. Each method returns what is wrong, if anything.
@@ -96,7 +96,7 @@ struct Case<'a> {
 
 impl Case<'_> {
     fn sender(&self) -> Sender {
-        Sender::of(self.course.reverse_path)
+        Sender::from_envelope(self.course.reverse_path)
     }
 
     fn has_acted(&self, act: Act, before: f64) -> bool {

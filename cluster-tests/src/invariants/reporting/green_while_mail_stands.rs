@@ -60,7 +60,7 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
             broken.extend(is_green.then(|| format!("{view} of {node} was green at {at:.1} s")));
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 /// The times in which a node has answered nothing but 451. An answer about a recipient says nothing about the node.

@@ -26,7 +26,7 @@ struct Trouble<'a> {
 }
 
 impl<'a> Trouble<'a> {
-    fn of(domain: &'a str, what: &'static str, from: f64, until: f64) -> Self {
+    fn new(domain: &'a str, what: &'static str, from: f64, until: f64) -> Self {
         Self {
             what,
             domain: Some(domain),
@@ -71,7 +71,7 @@ pub fn check(history: &History) -> Verdict {
             );
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 fn domain_of(address: &str) -> &str {
@@ -141,7 +141,8 @@ fn held_up(history: &History) -> Vec<Trouble<'_>> {
                 if let Some(since) = acknowledged.get(attempt).filter(|_| has_waited) {
                     let from = (since + ON_ITS_WAY).max(before + moving);
                     troubles.extend(
-                        (from < at).then(|| Trouble::of(primary, "its mail stood still", from, at)),
+                        (from < at)
+                            .then(|| Trouble::new(primary, "its mail stood still", from, at)),
                     );
                 }
             }
@@ -180,7 +181,7 @@ fn turned_away(history: &History) -> Vec<Trouble<'_>> {
                 if let (Some(domain), None) = (full.next(), full.next()) {
                     let from = *full_since.entry(domain).or_insert(at) + noticed;
                     troubles.extend(
-                        (from < at).then(|| Trouble::of(domain, "its quota was full", from, at)),
+                        (from < at).then(|| Trouble::new(domain, "its quota was full", from, at)),
                     );
                 }
             }
@@ -228,7 +229,7 @@ fn left_to_a_person(history: &History) -> Vec<Trouble<'_>> {
                 }
                 let ended = std::mem::take(&mut open).into_iter();
                 troubles.extend(ended.map(|(domain, from)| {
-                    Trouble::of(domain, "mail was on hold or had expired", from, at)
+                    Trouble::new(domain, "mail was on hold or had expired", from, at)
                 }));
             }
             _ => {}

@@ -56,7 +56,7 @@ pub fn check(history: &History) -> Verdict {
             }));
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub fn check(history: &History) -> Verdict {
             broken.push(format!("{domain}: {faults}"));
         }
     }
-    Verdict::of(tried, broken)
+    Verdict::new(tried, broken)
 }
 
 /// From when to when the primary was down, since `first`.

@@ -18,7 +18,7 @@ const SIZE: Size = Size {
 const ROOM_BYTES: u64 = 210 << 20;
 /// The rest of a machine's memory is for the decoders.
 const NODE_BYTES_MAX: u64 = 600_000_000;
-const MESSAGE_OCTETS: usize = 2_000_000;
+const MESSAGE_BYTES: usize = 2_000_000;
 
 #[test]
 #[ignore = "needs root; needs a control group for memory"]
@@ -123,7 +123,7 @@ fn the_neighbour_moves_in_although_an_earlier_attempt_has_done_it() {
         let office = Office::open(&run);
         drop(Neighbour::move_in(&office.desk, "5MB"));
         let neighbour = Neighbour::move_in(&office.desk, "5MB");
-        let reply = Neighbour::get_mail(&run.sandbox.nodes()[0], MESSAGE_OCTETS);
+        let reply = Neighbour::get_mail(&run.sandbox.nodes()[0], MESSAGE_BYTES);
         let id = reply.split(' ').nth(3).expect("an id");
         let answer = neighbour.act(&office.desk, "bounce", id);
         assert!(answer.contains("\"messages\":1"), "{reply} {answer}");
@@ -140,11 +140,11 @@ fn wait_for_problem(desk: &Desk, words: &str) {
 /// Neither sent nor finished mail goes on for ever, and neither takes the room of incoming mail.
 fn store_within_a_quota(desk: &Desk, neighbour: &Neighbour, node: &Node) {
     let sent =
-        Vec::from_iter((0..4).map(|_| Neighbour::send_mail(node, MESSAGE_OCTETS)[..9].to_owned()));
+        Vec::from_iter((0..4).map(|_| Neighbour::send_mail(node, MESSAGE_BYTES)[..9].to_owned()));
     assert_eq!(sent, ["250 2.0.0", "250 2.0.0", "250 2.0.0", "452 4.2.2"]);
     wait_for_problem(desk, "Sent mail that waits");
     let bounce = |_| {
-        let reply = Neighbour::get_mail(node, MESSAGE_OCTETS);
+        let reply = Neighbour::get_mail(node, MESSAGE_BYTES);
         assert!(reply.starts_with("250"), "{reply}");
         let id = reply.split(' ').nth(3).expect("an id").to_owned();
         (neighbour.act(desk, "bounce", &id), id)
@@ -173,7 +173,7 @@ fn fill_the_disks(desk: &Desk, nodes: &[Node]) {
         .iter()
         .cycle()
         .take(200)
-        .map(|node| Neighbour::get_mail(node, MESSAGE_OCTETS));
+        .map(|node| Neighbour::get_mail(node, MESSAGE_BYTES));
     let taken = replies
         .by_ref()
         .take_while(|it| !it.starts_with("452 4.3.1"))

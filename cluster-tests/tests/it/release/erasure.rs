@@ -19,7 +19,7 @@ fn two_versions_have_the_same_state_after_an_erasure() {
     apart(|| {
         let mailbox = Mailbox::new();
         let mut sandbox = Sandbox::start_by(&old, 3, "stays.test", mailbox.address(), &[]);
-        let mut fleet = Fleet::of(old, &sandbox);
+        let mut fleet = Fleet::new(old, &sandbox);
         fleet.upgrade(&mut sandbox, NEW);
         let by_old = come_and_go(&sandbox, OLD, "alpha");
         assert!(by_old.len() >= 7, "{by_old:?}");

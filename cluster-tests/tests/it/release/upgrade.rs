@@ -52,7 +52,7 @@ pub(super) struct Fleet {
 
 impl Fleet {
     /// All nodes run the old version.
-    pub(super) fn of(old: PathBuf, sandbox: &Sandbox) -> Self {
+    pub(super) fn new(old: PathBuf, sandbox: &Sandbox) -> Self {
         let names = sandbox.names().into_iter();
         Self {
             runs: names.map(|name| (name, old.clone())).collect(),
@@ -133,7 +133,7 @@ fn a_cluster_of_the_version_before_is_upgraded_without_a_failed_transaction() {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
         let mut sandbox = Sandbox::start_by(&old, 3, DOMAIN, mailbox.address(), &[]);
-        let mut fleet = Fleet::of(old, &sandbox);
+        let mut fleet = Fleet::new(old, &sandbox);
         let exchangers = exchangers(&sandbox);
         let stop = Arc::new(AtomicBool::new(false));
         let senders: Vec<_> = (0..3)
@@ -365,7 +365,7 @@ fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
         let mut random = Random::new(seed());
         let mut run = Run::in_public(&old, 3);
         run.recorder.record(Event::Upgrading);
-        let mut fleet = Fleet::of(old, &run.sandbox);
+        let mut fleet = Fleet::new(old, &run.sandbox);
         let mut office = Office::open(&run);
         run.watch();
         run.send(SENDERS);
@@ -420,7 +420,7 @@ fn a_node_of_the_version_before_joins_until_the_upgrade_is_finalized() {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
         let mut sandbox = Sandbox::start_by(&old, 3, DOMAIN, mailbox.address(), &[]);
-        let mut fleet = Fleet::of(old.clone(), &sandbox);
+        let mut fleet = Fleet::new(old.clone(), &sandbox);
         for name in sandbox.names() {
             fleet.upgrade(&mut sandbox, &name);
         }

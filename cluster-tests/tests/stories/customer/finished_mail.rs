@@ -26,7 +26,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
         let dns = zone.address().to_string();
         let sandbox = Sandbox::start_with(1, DOMAIN, mailbox.address(), &["--dns", &dns]);
         add_account(&sandbox);
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         for subject in ["Your offer of Monday", "<b>Cheap</b> watches"] {
             let session = Secure::connect_from(forwarder.address(), sandbox.node("n1").smtp);
             write(session, &[JOE], subject);
@@ -106,7 +106,7 @@ fn after_a_restore_delivered_mail_comes_again_and_only_for_its_own_customer() {
             sandbox.must("n1", &["domain", "set", domain, "--keep-delivered", "3d"]);
         }
         add_account(&sandbox);
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         assert_eq!(send(smtp, BOB, JOE, "in the backup").code, 250);
         api.wait_until("delivered", 1);
         pass(&sandbox, "1h");

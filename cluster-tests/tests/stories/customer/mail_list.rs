@@ -37,7 +37,7 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
             "A subject that is much too long for one line of a telephone, and goes on and on",
         );
 
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         let browser = Browser::start();
         let page = browser.open(LAPTOP, true);
         let at = portal(&sandbox, "n1");

@@ -40,7 +40,7 @@ fn an_action_on_a_row_spares_the_recipients_that_the_row_does_not_show() {
         let mut mailbox = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
         add_account(&sandbox);
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         let id = refused_and_queued(&sandbox, &api, &mut mailbox);
         let browser = Browser::start();
         let page = browser.open(PHONE, false);
@@ -94,7 +94,7 @@ fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
         let mailbox = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
         add_account(&sandbox);
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         for subject in ["one", "two", "three"] {
             assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, subject).code, 250);
         }
@@ -169,7 +169,7 @@ fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
         let mailbox = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
         add_account(&sandbox);
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         let answer = |to: &str| offer(sandbox.node("n1").smtp, BOB, to, 100).code;
         let whole = json!({"add": names(30), "mode": "listed"});
         assert_eq!(api.post("/recipients", &whole)["added"], 30);
@@ -249,7 +249,7 @@ fn before_an_upgrade_is_finalized_what_the_ledger_cannot_guard_is_refused_or_ask
         let mut mailbox = Mailbox::new();
         let sandbox = Sandbox::start_with(1, DOMAIN, mailbox.address(), &["--level", "5"]);
         add_account(&sandbox);
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         let id = refused_and_queued(&sandbox, &api, &mut mailbox);
         for order in [
             json!({"how": "delete", "ids": [id], "state": "refused"}),

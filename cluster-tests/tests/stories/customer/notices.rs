@@ -52,7 +52,7 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
         add_account(&sandbox);
         sandbox.must("n1", &["domain", "set", DOMAIN, "--notify-after", "2s"]);
 
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         let browser = Browser::start();
         for (address, why) in [(JOE, "elsewhere"), ("http://127.0.0.1:8080/", "private")] {
             let said = api.refuses("/targets", &json!({"address": address}));

@@ -17,7 +17,7 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    pub(crate) fn of(sandbox: &Sandbox) -> Self {
+    pub(crate) fn new(sandbox: &Sandbox) -> Self {
         let scopes = "read,deliver,mail,settings";
         let made = sandbox.must("n1", &["account", "token", "add", NAME, "--scope", scopes]);
         let web = Web::new(sandbox.node("n1").portal.expect("a portal"));

@@ -75,7 +75,7 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
             (device, page)
         });
         let views = Views {
-            api: Api::of(&sandbox),
+            api: Api::new(&sandbox),
             pages,
         };
         views.show(&sandbox, ("unprotected", "red"), "Not protected");

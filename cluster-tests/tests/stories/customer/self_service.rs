@@ -23,7 +23,7 @@ fn start(primary: &Mailbox) -> (Sandbox, Mailbox) {
     let relay = ["--relay", &elsewhere.address().to_string()];
     let sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &relay);
     add_account(&sandbox);
-    let api = Api::of(&sandbox);
+    let api = Api::new(&sandbox);
     let added = api.post("/targets", &json!({"address": "ann@home.test"}));
     let link = behind(&elsewhere.wait_for(1)[0], "To confirm: ");
     let (_, code) = link.split_once("code=").expect("a code");
@@ -82,7 +82,7 @@ fn mail_waits_during_a_restore_beyond_its_lifetime_and_arrives_when_the_pause_en
 
         // The server is up, and has no mailboxes yet.
         primary.has_only(&[]);
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         assert!(
             api.refuses("/pause", &json!({"seconds": 8 * 86_400}))
                 .contains("7 days")

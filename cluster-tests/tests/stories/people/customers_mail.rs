@@ -150,7 +150,7 @@ fn mail_from_an_inbox_passes_no_quota_and_takes_none_from_incoming_mail() {
         let admin = web(&sandbox, "n1").sign_in(NAME, PASSWORD);
         fill_in(&admin, &format!("/d/{DOMAIN}/inboxes"), &[("do", "on")]);
         let joe = enter(&web(&sandbox, "n1"), JOE, &new_code(&admin, "joe"), 1).expect("an inbox");
-        let write = |to: &str, octets: usize| {
+        let write = |to: &str, bytes: usize| {
             let form = joe.get("/inbox/write").body;
             let nonce = between(&form, "name=\"nonce\" value=\"", '"');
             fill_in(
@@ -159,7 +159,7 @@ fn mail_from_an_inbox_passes_no_quota_and_takes_none_from_incoming_mail() {
                 &[
                     ("nonce", nonce),
                     ("to", to),
-                    ("text", &"word ".repeat(octets / 5)),
+                    ("text", &"word ".repeat(bytes / 5)),
                 ],
             )
         };

@@ -82,7 +82,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
                 .success()
                 .then_some(())
         });
-        Api::of(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
+        Api::new(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
         admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
         admin.expect("Should ann@home.test be told");
         admin.press("Yes, send notices");
@@ -347,7 +347,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
             mail(&["joey@example.test"], "Subject: secret"),
         ];
         let anybody = web(&sandbox, "n1");
-        let api = Api::of(&sandbox);
+        let api = Api::new(&sandbox);
         let admin = anybody.clone().sign_in(NAME, PASSWORD);
         let token = sandbox.must("n1", &["account", "token", "add", NAME, "--scope", "fetch"]);
         let program = anybody

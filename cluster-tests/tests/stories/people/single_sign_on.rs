@@ -56,7 +56,7 @@ fn an_issuer_opens_inboxes_accounts_and_the_console_for_its_own_people_although_
         let browser = Browser::start().with_host(Issuers::HOST, Issuers::ADDRESS);
         let [admin, person, stranger] =
             [true, true, false].map(|scripts| browser.open(LAPTOP, scripts));
-        Api::of(&stage.sandbox).post("/targets", &json!({"address": "ann@home.test"}));
+        Api::new(&stage.sandbox).post("/targets", &json!({"address": "ann@home.test"}));
         admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
         admin.press("Yes, send notices");
         admin.expect("ann@home.test is told");

@@ -156,7 +156,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         );
         set_source(&sandbox, &directory);
         sandbox.must("n1", &["domain", "set", DOMAIN, "--probe", "10s"]);
-        Api::of(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
+        Api::new(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
         admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
         admin.press("Yes, send notices");
         admin.expect("ann@home.test is told");

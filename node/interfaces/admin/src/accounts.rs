@@ -86,7 +86,7 @@ pub(super) fn in_pages(call: &Call, name: &str) -> Result<ResultStream<wire::Acc
     }
     let found = query::account(&cluster.view(), &account_name(name))?;
     let found = found.into_iter().map(account_to_wire).collect();
-    Ok(pages::of(found, listed))
+    Ok(pages::from_rows(found, listed))
 }
 
 fn listed(accounts: Vec<wire::Account>) -> wire::AccountList {

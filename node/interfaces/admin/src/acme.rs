@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_ledger::members::acme::{
-    ACME_AUTHORITIES_OCTETS_MAX, ACME_CONTACT_OCTETS_MAX, ACME_CONTACTS_MAX, ACME_URL_OCTETS_MAX,
+    ACME_AUTHORITIES_BYTES_MAX, ACME_CONTACT_BYTES_MAX, ACME_CONTACTS_MAX, ACME_URL_BYTES_MAX,
     AcmeChange, AcmeDirectory, AcmeNextKey,
 };
 use holdfast_ledger::{Command, query};
@@ -42,9 +42,9 @@ pub(super) async fn set(call: &Call, request: wire::AcmeSetRequest) -> Result<wi
 
 fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Error> {
     let wrong = |why: String| Err(Error::wrong(why));
-    if !asked.url.starts_with("https://") || asked.url.len() > ACME_URL_OCTETS_MAX {
+    if !asked.url.starts_with("https://") || asked.url.len() > ACME_URL_BYTES_MAX {
         return wrong(format!(
-            "`{}` is not a directory: use an https:// URL of at most {ACME_URL_OCTETS_MAX} characters",
+            "`{}` is not a directory: use an https:// URL of at most {ACME_URL_BYTES_MAX} characters",
             asked.url
         ));
     }
@@ -55,15 +55,15 @@ fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Error> {
     }
     for contact in &asked.contacts {
         let is_contact = contact.starts_with("mailto:") && contact.contains('@');
-        if !is_contact || contact.len() > ACME_CONTACT_OCTETS_MAX {
+        if !is_contact || contact.len() > ACME_CONTACT_BYTES_MAX {
             return wrong(format!(
                 "`{contact}` is not a contact, such as mailto:ops@example.org"
             ));
         }
     }
-    if asked.authorities.len() > ACME_AUTHORITIES_OCTETS_MAX {
+    if asked.authorities.len() > ACME_AUTHORITIES_BYTES_MAX {
         return wrong(format!(
-            "the authorities to trust have more than {ACME_AUTHORITIES_OCTETS_MAX} bytes"
+            "the authorities to trust have more than {ACME_AUTHORITIES_BYTES_MAX} bytes"
         ));
     }
     if !asked.authorities.is_empty()
@@ -113,7 +113,7 @@ pub(super) async fn new_key(
 
 pub(super) fn show(call: &Call) -> Result<wire::AcmeReply, Error> {
     let view = call.cluster()?.view();
-    let Some(plan) = Plan::of(&view, now())? else {
+    let Some(plan) = Plan::read(&view, now())? else {
         return Ok(wire::AcmeReply::default());
     };
     let due_at = plan.due_at();
@@ -124,7 +124,7 @@ pub(super) fn show(call: &Call) -> Result<wire::AcmeReply, Error> {
         issued_at_ms: at.0,
     });
     let time = |at: Option<Timestamp>| at.map_or(0, |at| at.0);
-    let tlsa = TlsaRecords::of(&view, &plan.names)?;
+    let tlsa = TlsaRecords::read(&view, &plan.names)?;
     let directory = plan.acme.directory;
     Ok(wire::AcmeReply {
         directory: Some(wire::AcmeDirectory {

@@ -6,7 +6,7 @@ use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::drill::{DrillKind, DrillSchedule, SCHEDULE_EVERY_MIN};
-use holdfast_ledger::{Command, Effect, PLAN_NAME_OCTETS_MAX, Refusal};
+use holdfast_ledger::{Command, Effect, PLAN_NAME_BYTES_MAX, Refusal};
 use holdfast_mail::Timestamp;
 use holdfast_operations::drill::plan::{self, DrillRequest};
 use holdfast_operations::drill::{control, schedule};
@@ -59,7 +59,10 @@ pub(super) async fn run(
 }
 
 pub(super) async fn stop(cluster: &Cluster, person: &Person) -> Result<wire::Drill, Error> {
-    Ok(drill::of(cluster, control::stop(cluster, person).await?))
+    Ok(drill::report(
+        cluster,
+        control::stop(cluster, person).await?,
+    ))
 }
 
 pub(super) async fn set_schedule(
@@ -139,9 +142,9 @@ fn schedule_from_wire(
 /// Checks what the ledger checks too, with errors that say what to type.
 fn check_schedule(name: &str, every_ms: u64) -> Result<(), Error> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if !(1..=PLAN_NAME_OCTETS_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
+    if !(1..=PLAN_NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
         return Err(Error::wrong(format!(
-            "{name:?} is not a valid name for a schedule: use 1 to {PLAN_NAME_OCTETS_MAX} letters, digits and ._-"
+            "{name:?} is not a valid name for a schedule: use 1 to {PLAN_NAME_BYTES_MAX} letters, digits and ._-"
         )));
     }
     if u128::from(every_ms) < SCHEDULE_EVERY_MIN.as_millis() {

@@ -6,7 +6,7 @@ use holdfast_operations::{Error, Fix, Kind};
 use tonic::{Code, Status};
 
 /// A longer text is not repeated in the metadata, because HTTP/2 limits the size of the headers.
-const DETAIL_OCTETS_MAX: usize = 2048;
+const DETAIL_BYTES_MAX: usize = 2048;
 
 pub(crate) fn status(error: Error) -> Status {
     let code = match error.kind {
@@ -39,7 +39,7 @@ pub(crate) fn status_with(code: Code, error: &Error) -> Status {
             || error.fix == Some(Fix::NotNeeded),
         missing: missing.unwrap_or_default().to_owned(),
     };
-    if status.message().len() <= DETAIL_OCTETS_MAX {
+    if status.message().len() <= DETAIL_BYTES_MAX {
         detail.attach_to(&mut status);
     }
     status

@@ -47,8 +47,8 @@ pub use error::text_for_operators;
 /// The interval of HTTP/2 pings to remote operators. They end the streams of a dead connection.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(30);
 
-/// The longest request, octets: a list with the most recipients that a domain may have, each with the longest address.
-const REQUEST_OCTETS_MAX: usize = 32 << 20;
+/// The longest request, bytes: a list with the most recipients that a domain may have, each with the longest address.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
 
 /// A request to the node's main task, which owns the data directory and starts Raft.
 pub enum MembershipRequest {
@@ -118,7 +118,7 @@ impl Admin {
 
     fn service(&self) -> wire::admin_server::AdminServer<Self> {
         wire::admin_server::AdminServer::new(self.clone())
-            .max_decoding_message_size(REQUEST_OCTETS_MAX)
+            .max_decoding_message_size(REQUEST_BYTES_MAX)
     }
 }
 

@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 /// How many pages are buffered for a slow client.
 const PAGES_AHEAD: usize = 4;
 
-/// Octets of the rows of one page. By default, gRPC clients accept 4 MiB.
-const PAGE_OCTETS: usize = 1 << 20;
+/// Bytes of the rows of one page. By default, gRPC clients accept 4 MiB.
+const PAGE_BYTES: usize = 1 << 20;
 
 /// Sends the rows that `next` reads, until it finds none or the client disconnects.
 pub(super) fn send<T, P>(
@@ -73,7 +73,7 @@ where
 }
 
 /// Sends rows that are in memory.
-pub(super) fn of<T, P>(
+pub(super) fn from_rows<T, P>(
     mut rows: Vec<T>,
     page: impl Fn(Vec<T>) -> P + Send + 'static,
 ) -> ResultStream<P>
@@ -95,20 +95,20 @@ pub(super) fn whole<T>(mut next: impl FnMut() -> Result<Vec<T>, Error>) -> Resul
     }
 }
 
-/// The rows in order, in pages of [`PAGE_OCTETS`]. A longer row has a page of its own.
+/// The rows in order, in pages of [`PAGE_BYTES`]. A longer row has a page of its own.
 pub(super) fn paginate<T: Message>(rows: Vec<T>) -> Vec<Vec<T>> {
     let mut pages: Vec<Vec<T>> = Vec::new();
     let mut room = 0;
     for row in rows {
-        let octets = row.encoded_len();
-        match pages.last_mut().filter(|_| octets <= room) {
+        let bytes = row.encoded_len();
+        match pages.last_mut().filter(|_| bytes <= room) {
             Some(page) => page.push(row),
             None => {
                 pages.push(vec![row]);
-                room = PAGE_OCTETS;
+                room = PAGE_BYTES;
             }
         }
-        room = room.saturating_sub(octets);
+        room = room.saturating_sub(bytes);
     }
     pages
 }
@@ -128,9 +128,9 @@ mod tests {
 
     use super::*;
 
-    fn account(octets: usize) -> Account {
+    fn account(bytes: usize) -> Account {
         Account {
-            name: "x".repeat(octets),
+            name: "x".repeat(bytes),
             ..Account::default()
         }
     }
@@ -141,10 +141,10 @@ mod tests {
 
     #[test]
     fn a_page_is_as_long_as_any_client_takes_however_long_its_rows_are() {
-        let third = PAGE_OCTETS / 3 - 10;
+        let third = PAGE_BYTES / 3 - 10;
         let pages = paginate([third; 7].map(account).to_vec());
         assert_eq!(sizes(&pages), [3, 3, 1]);
-        let pages = paginate([1, 2 * PAGE_OCTETS, 1, 1].map(account).to_vec());
+        let pages = paginate([1, 2 * PAGE_BYTES, 1, 1].map(account).to_vec());
         assert_eq!(sizes(&pages), [1, 1, 2]);
         assert!(paginate(Vec::<Account>::new()).is_empty());
     }

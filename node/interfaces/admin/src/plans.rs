@@ -4,7 +4,7 @@ use holdfast_admin_proto as wire;
 use holdfast_ledger::{Plan, PlanChange, PlanDays, Refusal, Usage, query};
 use holdfast_operations::Error;
 use holdfast_operations::domains::names;
-use holdfast_operations::provider::plans::{self, Wanted};
+use holdfast_operations::provider::plans::{self, PlanRequest};
 use holdfast_operations::provider::usage;
 use holdfast_proto::with_plan_settings;
 use holdfast_reports::ResultStream;
@@ -29,7 +29,7 @@ pub(super) async fn set(
         reading: plan.reading,
         ..PlanChange::default()
     };
-    let wanted = Wanted {
+    let wanted = PlanRequest {
         change: with_plan_settings!(change, plan),
         name: plan.name,
         is_new: request.must_be_new,
@@ -57,7 +57,7 @@ pub(super) fn list(call: &Call, name: &str) -> Result<wire::PlanList, Error> {
 
 pub(super) fn in_pages(call: &Call, name: &str) -> Result<ResultStream<wire::PlanList>, Error> {
     let page = |plans| wire::PlanList { plans };
-    Ok(pages::of(list(call, name)?.plans, page))
+    Ok(pages::from_rows(list(call, name)?.plans, page))
 }
 
 fn to_wire(plan: Plan) -> wire::Plan {

@@ -142,10 +142,10 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
 }
 
 /// The largest reply. Pages are much shorter, but older nodes send whole lists.
-const ANSWER_OCTETS_MAX: usize = 128 << 20;
+const ANSWER_BYTES_MAX: usize = 128 << 20;
 
 fn client_on(channel: Channel) -> Client {
-    AdminClient::new(channel).max_decoding_message_size(ANSWER_OCTETS_MAX)
+    AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
 /// The server name for TLS. It is the same for all nodes.

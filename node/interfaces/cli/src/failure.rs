@@ -86,7 +86,7 @@ impl Failure {
 
     /// If the node has not found a thing of this `kind`, puts its `name` into the error.
     #[must_use]
-    pub(crate) fn of(mut self, kind: &str, name: &str) -> Self {
+    pub(crate) fn about(mut self, kind: &str, name: &str) -> Self {
         if self.detail.missing == kind {
             let named = if kind == "access" { " named" } else { "" };
             self.what = format!("No {kind}{named} {name:?}. See: holdfast {kind} list");
@@ -138,7 +138,7 @@ impl Failure {
             Code::InvalidArgument => Exit::Usage,
             _ => Exit::Failed,
         };
-        let detail = ErrorDetail::of(status).unwrap_or_else(|| released_detail(status));
+        let detail = ErrorDetail::from_status(status).unwrap_or_else(|| released_detail(status));
         let mut failure = if detail.stands_alone {
             Self::new(status.message(), "")
         } else if status.code() == Code::Unimplemented && detail.fix.is_none() {
@@ -240,7 +240,10 @@ mod tests {
             let status = Status::not_found(text);
             let failure = Failure::from_status("it was not shown", &status);
             assert_eq!(failure.exit, Exit::NotFound);
-            failure.of("domain", name).of("access", name).to_string()
+            failure
+                .about("domain", name)
+                .about("access", name)
+                .to_string()
         };
         assert_eq!(
             reported("domain", "nope.example"),

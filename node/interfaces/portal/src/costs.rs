@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_recipient_files::FILE_OCTETS_MAX;
+use holdfast_recipient_files::FILE_BYTES_MAX;
 
 use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Revocations, Size};
 
@@ -23,10 +23,10 @@ const CHANGES: Rate = Rate {
 /// How long an authenticated client may take for each piece of a body.
 pub(crate) const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The usual limits for a body of up to `octets`.
-const fn body(octets: usize) -> Size {
+/// The usual limits for a body of up to `bytes`.
+const fn body(bytes: usize) -> Size {
     Size {
-        octets,
+        bytes,
         time: BODY_TIME_MAX,
         copies: 3,
         too_large: "",
@@ -130,7 +130,7 @@ pub(crate) const LINKS_FORM: Cost = Cost {
 pub(crate) const PEOPLE_FORM: Cost = Cost {
     input: Input::Form(
         Size {
-            octets: FILE_OCTETS_MAX + (6 << 20),
+            bytes: FILE_BYTES_MAX + (6 << 20),
             time: BODY_TIME_MAX,
             copies: 2,
             too_large: "the file is larger than 32 MiB",
@@ -144,7 +144,7 @@ pub(crate) const PEOPLE_FORM: Cost = Cost {
 };
 
 /// The longest list of recipients with the longest names fits.
-const NAMES_OCTETS_MAX: usize = 8 << 20;
+const NAMES_BYTES_MAX: usize = 8 << 20;
 
 /// Memory for the old list of recipients, the new list and their difference.
 const NAMES_MEMORY: u64 = 40 << 20;
@@ -152,14 +152,14 @@ const NAMES_MEMORY: u64 = 40 << 20;
 pub(crate) const RECIPIENTS_FORM: Cost = Cost {
     input: Input::Form(
         Size {
-            octets: FILE_OCTETS_MAX + (2 << 20),
+            bytes: FILE_BYTES_MAX + (2 << 20),
             time: BODY_TIME_MAX,
             copies: 2,
             too_large: "the file is larger than 32 MiB; save only the column of addresses",
         },
         FieldSizes {
             each: 1 << 10,
-            except: &[("add", NAMES_OCTETS_MAX), ("remove", NAMES_OCTETS_MAX)],
+            except: &[("add", NAMES_BYTES_MAX), ("remove", NAMES_BYTES_MAX)],
         },
     ),
     memory: NAMES_MEMORY,
@@ -186,7 +186,7 @@ pub(crate) const PUBLIC_FORM: Cost = Cost {
     rate: Rate::per_person("public forms", 8_000),
     input: Input::Form(
         Size {
-            octets: 8 << 10,
+            bytes: 8 << 10,
             time: Duration::from_secs(15),
             copies: 0,
             too_large: "",
@@ -231,7 +231,7 @@ pub(crate) const API_TRIGGER: Cost = Cost {
 };
 
 pub(crate) const API_RECIPIENTS: Cost = Cost {
-    input: Input::Json(body(NAMES_OCTETS_MAX)),
+    input: Input::Json(body(NAMES_BYTES_MAX)),
     memory: NAMES_MEMORY,
     ..API_CHANGE
 };

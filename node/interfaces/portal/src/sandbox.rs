@@ -121,7 +121,7 @@ pub(super) async fn inbox(
     prepare_inboxes(&portal, &account, client).await?;
     turn_inboxes_on(&portal, &person, domain).await?;
     let names = [address.local().to_owned()];
-    let lifetime = LinkLifetime::of(&portal.cluster, 0).await?;
+    let lifetime = LinkLifetime::from_hours(&portal.cluster, 0).await?;
     let made = handout::make(
         &portal.cluster,
         &portal.url,

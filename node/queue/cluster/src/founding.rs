@@ -60,7 +60,7 @@ pub(crate) async fn found_cluster(replica: &Replica, bootstrap: Command) -> Resu
         return Ok(());
     }
     let me = replica.me();
-    let raft_node = RaftNode::of(me);
+    let raft_node = RaftNode::from_member(me);
     let raft = &replica.0.raft;
     if !raft.is_initialized().await.map_err(|e| raft_error(&e))? {
         raft.initialize(BTreeMap::from([(me.id.0, raft_node)]))

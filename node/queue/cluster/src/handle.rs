@@ -224,7 +224,7 @@ impl Replica {
 
     pub async fn state_hash(&self) -> io::Result<StateHash> {
         let view = self.view();
-        holdfast_system::blocking(move || StateHash::of(&view)).await?
+        holdfast_system::blocking(move || StateHash::compute(&view)).await?
     }
 
     /// The wanted effects from now on. They are hints: at the start and after `Lagged`, scan the state.

@@ -396,7 +396,7 @@ async fn a_node_that_ends_while_it_founds_a_cluster_goes_on_at_its_next_start() 
     };
     let stores = crate::create(&options, idle).await.unwrap();
     let replica = crate::start(options, stores, listener, None).await.unwrap();
-    let first = BTreeMap::from([(identity.node_id.0, RaftNode::of(replica.me()))]);
+    let first = BTreeMap::from([(identity.node_id.0, RaftNode::from_member(replica.me()))]);
     replica.0.raft.initialize(first).await.unwrap();
     let alone = Alone { replica, dir };
     assert_eq!(query::cluster(&alone.replica.view()).unwrap(), None);

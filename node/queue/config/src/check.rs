@@ -15,7 +15,7 @@ const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// The longest name of a node or region: a DNS label (RFC 1035 section 2.3.4).
 const LABEL_BYTES_MAX: usize = 63;
 
-/// RFC 5321 section 4.5.3.1.7: at least 64K octets must be accepted.
+/// RFC 5321 section 4.5.3.1.7: at least 64K bytes must be accepted.
 const MESSAGE_BYTES_MIN: u64 = 64 << 10;
 
 /// This is more than primaries accept, and small enough to replicate in one stream.

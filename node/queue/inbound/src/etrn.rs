@@ -5,18 +5,21 @@ use std::net::IpAddr;
 use holdfast_mail::Domain;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Etrn;
-use holdfast_transport::pickup::{NotStarted, Pending, Wanted};
+use holdfast_transport::pickup::{NotStarted, Pending, PickupTarget};
 
 use super::Shared;
 
 pub(super) async fn answer(shared: &Shared, client: IpAddr, etrn: Etrn) -> Reply {
     let (name, wanted) = match etrn {
-        Etrn::Domain(domain) => (domain.to_string(), Wanted::Domain(domain)),
-        Etrn::Below(domain) => (format!("@{domain}"), Wanted::Below(domain)),
+        Etrn::Domain(domain) => (domain.to_string(), PickupTarget::Domain(domain)),
+        Etrn::Below(domain) => (format!("@{domain}"), PickupTarget::Below(domain)),
         // Each queue has the name of its domain.
         Etrn::Queue(queue) => {
             let domain = Domain::parse(&queue);
-            (queue, domain.map_or(Wanted::Nothing, Wanted::Domain))
+            (
+                queue,
+                domain.map_or(PickupTarget::Nothing, PickupTarget::Domain),
+            )
         }
     };
     let asked = shared

@@ -295,7 +295,7 @@ impl ConnectionHandler for Port {
         let client = client.ip();
         let domains = self.primaries.at(client);
         if !domains.is_empty() {
-            let under_way = Ticker::of("a primary has connected");
+            let under_way = Ticker::for_task("a primary has connected");
             spawn(start_delivery(shared.clone(), domains, under_way));
         }
         let options = self.options.load_full();

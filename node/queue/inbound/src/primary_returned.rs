@@ -43,7 +43,7 @@ impl Primaries {
     pub(super) async fn keep(self, cluster: Cluster, resolver: Resolver) {
         let mut every = tokio::time::interval(LOOK_UP_EVERY);
         every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut ticker = Ticker::of("addresses of primaries");
+        let mut ticker = Ticker::for_task("addresses of primaries");
         loop {
             ticker.after(every.tick()).await;
             match look_up(&cluster, &resolver, &self.0.load_full()).await {

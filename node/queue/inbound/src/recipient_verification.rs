@@ -21,7 +21,7 @@ use std::time::Duration;
 use holdfast_cluster::random_id;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, KvError, RecipientStatus, query, verification_counts};
-use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 use holdfast_mail::answer::{MailboxState, Subject};
 use holdfast_mail::ip::network::enclosing_networks;
 use holdfast_mail::{Address, Domain, Network, mutant};
@@ -240,8 +240,8 @@ impl RecipientVerification {
         let RecipientResult {
             fate, about, reply, ..
         } = &answers.name;
-        let is_full =
-            *about == Some(Subject::Mailbox) && MailboxState::of(reply) == Some(MailboxState::Full);
+        let is_full = *about == Some(Subject::Mailbox)
+            && MailboxState::from_reply(reply) == Some(MailboxState::Full);
         match fate {
             Fate::Known => {
                 self.cache_answer(domain, address.local(), true, reply)
@@ -293,7 +293,7 @@ impl RecipientVerification {
 
     async fn cache_answer(&self, domain: &Domain, name: &str, takes: bool, reply: &str) {
         // The ledger does not store longer names.
-        if name.len() > LOCAL_PART_OCTETS_MAX || takes && mutant("yes-is-not-kept") {
+        if name.len() > LOCAL_PART_BYTES_MAX || takes && mutant("yes-is-not-kept") {
             return;
         }
         let command = Command::CacheAnswer {

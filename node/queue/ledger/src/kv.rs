@@ -23,13 +23,13 @@ pub struct Part {
 }
 
 impl Part {
-    /// Takes up to `limit` rows, and ends after [`BATCH_OCTETS`].
+    /// Takes up to `limit` rows, and ends after [`BATCH_BYTES`].
     pub fn collect(
         mut range: impl Iterator<Item = Result<Row, KvError>>,
         limit: usize,
     ) -> Result<Self, KvError> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        while rows.len() < limit && bytes < BATCH_OCTETS {
+        while rows.len() < limit && bytes < BATCH_BYTES {
             let Some((key, value)) = range.next().transpose()? else {
                 return Ok(Self { rows, is_all: true });
             };
@@ -79,52 +79,52 @@ pub trait Kv: KvRead {
 
 /// A batch ends when it has read this many bytes. A limit of rows is not enough: a sender decides whether an envelope
 /// has 200 bytes or 256 KiB.
-pub const BATCH_OCTETS: usize = 1 << 20;
+pub const BATCH_BYTES: usize = 1 << 20;
 
 /// Counts the bytes of the values that are read through it.
 pub struct Metered<'a> {
     kv: &'a dyn KvRead,
-    octets: Cell<usize>,
+    bytes: Cell<usize>,
 }
 
 impl<'a> Metered<'a> {
     #[must_use]
     pub fn new(kv: &'a dyn KvRead) -> Self {
-        let octets = Cell::new(0);
-        Self { kv, octets }
+        let bytes = Cell::new(0);
+        Self { kv, bytes }
     }
 
     #[must_use]
-    pub fn octets(&self) -> usize {
-        self.octets.get()
+    pub fn bytes(&self) -> usize {
+        self.bytes.get()
     }
 
-    /// Whether the batch has reached [`BATCH_OCTETS`].
+    /// Whether the batch has reached [`BATCH_BYTES`].
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.octets() >= BATCH_OCTETS
+        self.bytes() >= BATCH_BYTES
     }
 }
 
 impl KvRead for Metered<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
         let value = self.kv.get(key)?;
-        let octets = value.as_ref().map_or(0, Vec::len);
-        self.octets.update(|all| all + octets);
+        let bytes = value.as_ref().map_or(0, Vec::len);
+        self.bytes.update(|all| all + bytes);
         Ok(value)
     }
 
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
         let rows = self.kv.scan(prefix, from, limit)?;
-        let octets: usize = rows.iter().map(|(_, value)| value.len()).sum();
-        self.octets.update(|all| all + octets);
+        let bytes: usize = rows.iter().map(|(_, value)| value.len()).sum();
+        self.bytes.update(|all| all + bytes);
         Ok(rows)
     }
 
     fn scan_part(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Part, KvError> {
         let part = self.kv.scan_part(from, before, limit)?;
-        let octets: usize = part.rows.iter().map(|(_, value)| value.len()).sum();
-        self.octets.update(|all| all + octets);
+        let bytes: usize = part.rows.iter().map(|(_, value)| value.len()).sum();
+        self.bytes.update(|all| all + bytes);
         Ok(part)
     }
 

@@ -66,7 +66,7 @@ mod tables;
 mod wire;
 
 pub use apply::{
-    BODY_OCTETS_MAX, COMMANDS_PER_BATCH_MAX, FORMAT, LEASE_TTL_MAX, Logged, REPLY_TEXT_OCTETS_MAX,
+    BODY_BYTES_MAX, COMMANDS_PER_BATCH_MAX, FORMAT, LEASE_TTL_MAX, Logged, REPLY_TEXT_BYTES_MAX,
     SWEEP_TOMBSTONES_MAX, TOKENS_MAX, TOMBSTONE_KEPT, apply, apply_batch,
 };
 pub use batch::Batch;
@@ -75,14 +75,14 @@ pub use command::{Command, Repeat};
 pub use customers::allowance::mailing;
 pub use customers::audit::apply::MAILBOX_OWNER;
 pub use customers::audit::{AccountAct, Act};
-pub use customers::brand::{BRAND_OCTETS_MAX, Brand, LOGO_OCTETS_MAX};
-pub use customers::order::{CANCELLATION_TIME, ORDER_TIME, Order, REFERENCE_OCTETS_MAX, Terms};
+pub use customers::brand::{BRAND_BYTES_MAX, Brand, LOGO_BYTES_MAX};
+pub use customers::order::{CANCELLATION_TIME, ORDER_TIME, Order, REFERENCE_BYTES_MAX, Terms};
 pub use customers::plan::{
-    EXTRA_STEPS_MAX, PLAN_NAME_OCTETS_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange,
-    QUOTA_OCTETS_MAX, settings_of_every_plan,
+    EXTRA_STEPS_MAX, PLAN_NAME_BYTES_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange, QUOTA_BYTES_MAX,
+    settings_of_every_plan,
 };
 pub use customers::source::{
-    FETCH_EVERY_MAX, FETCH_EVERY_MIN, FETCHER, NEXT_SERVERS_MAX, PEM_OCTETS_MAX, SOURCE_OCTETS_MAX,
+    FETCH_EVERY_MAX, FETCH_EVERY_MIN, FETCHER, NEXT_SERVERS_MAX, PEM_BYTES_MAX, SOURCE_BYTES_MAX,
     Source, SourceRecord,
 };
 pub use customers::usage::apply::SWEEP_USAGE_MAX;
@@ -90,13 +90,13 @@ pub use customers::usage::{Amount, Bill, Month, PlanDays, USAGE_MONTHS, Usage};
 pub use customers::zone::{Zone, ZoneCheck, ZoneRecord};
 pub use customers::{account, allowance, colleague, inbox, issuer, notice, server_change, signing};
 pub use effect::Effect;
-pub use kv::{BATCH_OCTETS, Kv, KvError, KvRead, MemoryKv, Metered, Part, Row};
+pub use kv::{BATCH_BYTES, Kv, KvError, KvRead, MemoryKv, Metered, Part, Row};
 pub use mail::accept::fingerprints::MESSAGES_A_ROW;
 pub use mail::accept::origin::Origin;
 pub use mail::accept::quota::FREE_ENVELOPE_BYTES;
 pub use mail::domain::host::HOSTS_MAX;
 pub use mail::domain::policy::{Filter, Policy, PolicyChange, Probation, SenderCheck, WhileUp};
-pub use mail::domain::route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
+pub use mail::domain::route::{ClientInfo, LOGIN_BYTES_MAX, Primary, Route, RouteTls};
 pub use mail::fate::{Cause, Fate, FateCounts, Silence, State};
 pub use mail::finished::apply::SWEEP_FINISHED_MAX;
 pub use mail::finished::{Content, Ended, Finished, FinishedCounts};
@@ -122,7 +122,7 @@ pub use mail::verify_cache::apply::{CACHED_ANSWERS_MAX, SWEEP_ANSWERS_MAX};
 pub use mail::verify_cache::{CachedAnswer, RecipientStatus};
 pub use members::Member;
 pub use members::access::{
-    GRANTS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, PERSON_NAME_OCTETS_MAX, Role, is_person_name,
+    GRANTS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, PERSON_NAME_BYTES_MAX, Role, is_person_name,
 };
 pub use members::{acme, drill, restore_cluster};
 pub use read_ahead::ReadAhead;

@@ -136,7 +136,7 @@ impl KvRead for ReadAhead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{BATCH_OCTETS, Kv, MemoryKv};
+    use crate::{BATCH_BYTES, Kv, MemoryKv};
 
     const NAMES: [&str; 6] = ["a", "a.b", "a.b.c", "ab", "b", "c"];
 
@@ -155,7 +155,7 @@ mod tests {
                 kv.put(&key(1, name, &[]), name.as_bytes());
             }
             (0..600_u16).for_each(|seq| kv.put(&key(2, name, &seq.to_be_bytes()), b"row"));
-            kv.put(&key(3, name, &[]), &vec![7; BATCH_OCTETS / 2]);
+            kv.put(&key(3, name, &[]), &vec![7; BATCH_BYTES / 2]);
         }
         kv
     }

@@ -163,7 +163,7 @@ impl World {
 
     fn reached(&self) -> Vec<Bound> {
         let policy = query::policy(&self.kv, &noisy()).unwrap();
-        Allowance::of(&self.kv, &noisy())
+        Allowance::read(&self.kv, &noisy())
             .unwrap()
             .reached(&policy, self.now)
     }
@@ -204,7 +204,7 @@ fn colleagues_share_their_places_in_the_audit_and_the_loss_is_known() {
     let audit = query::audit(&world.kv).unwrap();
     assert_eq!((audit[0].by.as_str(), audit.len()), ("root", 501));
     assert_eq!(
-        Allowance::of(&world.kv, &noisy())
+        Allowance::read(&world.kv, &noisy())
             .unwrap()
             .audit_lost_until(),
         Some(world.now)

@@ -90,7 +90,7 @@ fn there_are_only_so_many_plans_and_one_that_was_removed_is_one_for_two_years() 
     let replies = enter(&mut kv, 2, START, again());
     assert_eq!(replies[0], Reply::Done);
     assert_eq!(replies[2], Reply::Refused(Refusal::TooManyPlans));
-    let later = Month::of(START).0 + USAGE_MONTHS;
+    let later = Month::containing(START).0 + USAGE_MONTHS;
     let replies = enter(&mut kv, 3, Month(later).start(), again());
     assert_eq!(replies[0], Reply::Refused(Refusal::UnknownPlan));
     assert_eq!(replies[2], Reply::Done);
@@ -121,7 +121,7 @@ fn usage_of_two_years_ago_is_forgotten_piece_by_piece() {
         commands.extend([subscribe("basic"), subscribe("")]);
     }
     enter(&mut kv, 1, START, commands);
-    let month = Month::of(START);
+    let month = Month::containing(START);
     assert_eq!(query::usage(&kv, &domain(0), month).unwrap().len(), 1);
     let last = Month(month.0 + USAGE_MONTHS - 1).start();
     let replies = enter(&mut kv, 2, last, vec![Command::Sweep]);

@@ -10,14 +10,14 @@ use std::fmt;
 
 use idna::uts46::{AsciiDenyList, DnsLength, Hyphens, Uts46};
 
-/// RFC 5321 section 4.5.3.1.1, octets. This limits names that are stored on their own, not addresses: "To the
+/// RFC 5321 section 4.5.3.1.1, bytes. This limits names that are stored on their own, not addresses: "To the
 /// maximum extent possible, implementation techniques that impose no limits on the length of these objects should
 /// be used" (section 4.5.3.1), and VERP and SRS write whole addresses into local parts.
-pub const LOCAL_PART_OCTETS_MAX: usize = 64;
-/// RFC 5321 section 4.5.3.1.2, octets.
-pub const DOMAIN_OCTETS_MAX: usize = 255;
-/// RFC 5321 section 4.5.3.1.3, octets, both angle brackets included.
-pub const PATH_OCTETS_MAX: usize = 256;
+pub const LOCAL_PART_BYTES_MAX: usize = 64;
+/// RFC 5321 section 4.5.3.1.2, bytes.
+pub const DOMAIN_BYTES_MAX: usize = 255;
+/// RFC 5321 section 4.5.3.1.3, bytes, both angle brackets included.
+pub const PATH_BYTES_MAX: usize = 256;
 
 /// A mailbox: local part and domain. `<postmaster>` without a domain is [`Address`] with
 /// `domain() == None` (RFC 5321 section 4.1.1.3).
@@ -56,7 +56,7 @@ pub enum AddressError {
 
 impl Address {
     /// Reads a mailbox, without angle brackets or source route. `utf8` tells whether the
-    /// transaction asked for SMTPUTF8 (RFC 6531): without it, any octet above 127 is refused.
+    /// transaction asked for SMTPUTF8 (RFC 6531): without it, any byte above 127 is refused.
     /// A domain in U-labels is converted to A-labels, as RFC 6531 section 3.2 allows. Then the next server needs
     /// SMTPUTF8 only for a local part that is not ASCII.
     pub fn parse(text: &str, utf8: bool) -> Result<Self, AddressError> {
@@ -69,7 +69,7 @@ impl Address {
             }
             _ => Cow::Borrowed(text),
         };
-        if text.len() + 2 > PATH_OCTETS_MAX {
+        if text.len() + 2 > PATH_BYTES_MAX {
             return Err(AddressError::TooLong);
         }
         Self::from_stored(&text)
@@ -137,7 +137,7 @@ impl Address {
         let local = self.local();
         // An atom contains no quote, so a local part that begins with one is a quoted string.
         let has_empty_atom = !local.starts_with('"') && local.split('.').any(str::is_empty);
-        local.len() <= LOCAL_PART_OCTETS_MAX && !has_empty_atom
+        local.len() <= LOCAL_PART_BYTES_MAX && !has_empty_atom
     }
 }
 
@@ -159,8 +159,8 @@ impl Domain {
     /// U-labels become A-labels as in browsers: UTS #46, non-transitional. A name that is not valid there cannot be
     /// in the DNS, and is kept as it is written.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
-        // The conversion needs quadratic time. A letter has four octets at most, and at least one in an A-label.
-        if text.len() > 4 * DOMAIN_OCTETS_MAX {
+        // The conversion needs quadratic time. A letter has four bytes at most, and at least one in an A-label.
+        if text.len() > 4 * DOMAIN_BYTES_MAX {
             return Err(AddressError::TooLong);
         }
         let to_a_labels = |text: &str| {
@@ -187,7 +187,7 @@ impl Domain {
         // Lower case first, then the length check: some letters get longer, and the stored name must parse again.
         let folded = text.strip_suffix('.').unwrap_or(text).to_lowercase();
         let text = folded.as_str();
-        if text.len() > DOMAIN_OCTETS_MAX {
+        if text.len() > DOMAIN_BYTES_MAX {
             return Err(AddressError::TooLong);
         }
         let literal = text
@@ -234,7 +234,7 @@ impl Domain {
 pub fn to_unicode(text: &str) -> Cow<'_, str> {
     let (before, name) = text.split_at(text.rfind('@').map_or(0, |at| at + 1));
     // The conversion needs quadratic time, and a longer text is no domain.
-    if name.len() > DOMAIN_OCTETS_MAX || !name.contains("xn--") {
+    if name.len() > DOMAIN_BYTES_MAX || !name.contains("xn--") {
         return Cow::Borrowed(text);
     }
     let (written, valid) =
@@ -378,7 +378,7 @@ mod tests {
     #[test]
     fn what_senders_write_is_an_address_even_where_rfc_5321_has_a_narrower_form() {
         let of = |local: &str| format!("{local}@x.y");
-        let longest = PATH_OCTETS_MAX - "<@x.y>".len();
+        let longest = PATH_BYTES_MAX - "<@x.y>".len();
         for (local, is_strict) in [
             ("joe".to_owned(), true),
             ("a".repeat(64), true),

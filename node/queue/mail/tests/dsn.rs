@@ -115,7 +115,7 @@ fn a_merged_notification_names_every_message_and_stays_small() {
         Case::parse(&format!("from joe@sender.example\n{recipients}{header}"))
     };
     let text = write_merged(&(0..256).map(case).collect::<Vec<_>>());
-    assert!(text.len() < merged::LIST_OCTETS_MAX + (16 << 10));
+    assert!(text.len() < merged::LIST_BYTES_MAX + (16 << 10));
     for n in 0..256 {
         assert!(text.contains(&format!("Message-ID: <{n}@sender.example>\r\n")));
     }
@@ -258,7 +258,7 @@ impl Case {
                 }
                 "eightbit" => case.is_ascii = false,
                 "smtputf8" => envelope.smtputf8 = true,
-                "large" => envelope.body.len = dsn::FULL_OCTETS_MAX + 1,
+                "large" => envelope.body.len = dsn::FULL_BYTES_MAX + 1,
                 "to" => case.recipients.push(Known {
                     recipient: recipient(rest),
                     why: Why::Refused,

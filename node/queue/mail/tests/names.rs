@@ -1,6 +1,6 @@
 //! A domain has one name, no matter how it is written.
 
-use holdfast_mail::address::{DOMAIN_OCTETS_MAX, PATH_OCTETS_MAX, has_part};
+use holdfast_mail::address::{DOMAIN_BYTES_MAX, PATH_BYTES_MAX, has_part};
 use holdfast_mail::{Address, Domain};
 
 fn name(text: &str) -> String {
@@ -184,7 +184,7 @@ fn names_made_of_anything_have_one_form() {
         }
         let Ok(domain) = parsed else { continue };
         let kept = domain.as_str();
-        assert!(kept.len() <= DOMAIN_OCTETS_MAX);
+        assert!(kept.len() <= DOMAIN_BYTES_MAX);
         assert_eq!(Domain::parse(kept).as_ref(), Ok(&domain), "{text:?}");
         assert_eq!(Domain::from_stored(kept).as_ref(), Ok(&domain), "{text:?}");
         let shown = domain.to_unicode();
@@ -192,7 +192,7 @@ fn names_made_of_anything_have_one_form() {
         converted += u32::from(!text.is_ascii() && kept.is_ascii());
         if let Ok(address) = Address::parse(&format!("joe@{text}"), true) {
             assert_eq!(address.domain(), Some(&domain), "{text:?}");
-            assert!(address.as_str().len() + 2 <= PATH_OCTETS_MAX);
+            assert!(address.as_str().len() + 2 <= PATH_BYTES_MAX);
         }
     }
     assert!(converted > 1_000, "{converted}");

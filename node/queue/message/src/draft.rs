@@ -14,15 +14,15 @@ use crate::encoding::encoded_words;
 use crate::{Attachment, Mailbox, file_name, header, line, mailbox, part, shown};
 
 /// Lines are folded to this length where they have a blank (RFC 2047 section 2).
-const LINE_OCTETS: usize = 76;
+const LINE_BYTES: usize = 76;
 /// RFC 5322 section 2.1.1.
-const LINE_OCTETS_MAX: usize = 998;
+const LINE_BYTES_MAX: usize = 998;
 /// A longer word is encoded, and a longer file name is written in sections.
-const WORD_OCTETS_MAX: usize = 60;
+const WORD_BYTES_MAX: usize = 60;
 /// A longer subject or name is cut.
-const TEXT_OCTETS_MAX: usize = 998;
-/// This many octets fill one line of base64.
-const BASE64_LINE_OCTETS: usize = 57;
+const TEXT_BYTES_MAX: usize = 998;
+/// This many bytes fill one line of base64.
+const BASE64_LINE_BYTES: usize = 57;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Draft<'a> {
@@ -44,7 +44,7 @@ pub struct Draft<'a> {
 }
 
 impl Draft<'_> {
-    /// The same draft gives the same octets. An address that [`crate::mailboxes`] would refuse is written as a name.
+    /// The same draft gives the same bytes. An address that [`crate::mailboxes`] would refuse is written as a name.
     #[must_use]
     pub fn write(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -159,7 +159,7 @@ fn field(name: &str, words: impl IntoIterator<Item = String>, out: &mut Vec<u8>)
         if column == 0 {
             out.extend(name.bytes().chain(*b":"));
             column = name.len() + 1;
-        } else if column + 1 + word.len() > LINE_OCTETS {
+        } else if column + 1 + word.len() > LINE_BYTES {
             out.extend(b"\r\n");
             column = 0;
         }
@@ -178,7 +178,7 @@ fn is_plain(text: &str) -> bool {
 }
 
 fn one_line(text: &str) -> String {
-    line::cut(&shown(text), TEXT_OCTETS_MAX)
+    line::cut(&shown(text), TEXT_BYTES_MAX)
         .trim_end()
         .to_owned()
 }
@@ -186,7 +186,7 @@ fn one_line(text: &str) -> String {
 fn subject_words(subject: &str) -> Vec<String> {
     let subject = one_line(subject);
     let words = subject.split_ascii_whitespace();
-    if is_plain(&subject) && words.clone().all(|it| it.len() <= WORD_OCTETS_MAX) {
+    if is_plain(&subject) && words.clone().all(|it| it.len() <= WORD_BYTES_MAX) {
         words.map(str::to_owned).collect()
     } else {
         encoded_words::encode(&subject)
@@ -196,7 +196,7 @@ fn subject_words(subject: &str) -> Vec<String> {
 fn name_words(name: &str) -> Vec<String> {
     match one_line(name) {
         name if name.is_empty() => Vec::new(),
-        name if is_plain(&name) && name.len() <= WORD_OCTETS_MAX => vec![mailbox::quoted(&name)],
+        name if is_plain(&name) && name.len() <= WORD_BYTES_MAX => vec![mailbox::quoted(&name)],
         name => encoded_words::encode(&name),
     }
 }
@@ -301,7 +301,7 @@ fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u
         return out.extend(content);
     }
     out.extend(b"Content-Transfer-Encoding: base64\r\n\r\n");
-    for line in content.chunks(BASE64_LINE_OCTETS) {
+    for line in content.chunks(BASE64_LINE_BYTES) {
         out.extend(BASE64_STANDARD.encode(line).as_bytes());
         out.extend(b"\r\n");
     }
@@ -309,7 +309,7 @@ fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u
 
 fn needs_no_encoding(content: &[u8], boundary: &str) -> bool {
     let is_plain = |byte: &u8| !b"\0\r\n".contains(byte);
-    let fits = |line: &[u8]| line.len() <= LINE_OCTETS_MAX && line.iter().all(is_plain);
+    let fits = |line: &[u8]| line.len() <= LINE_BYTES_MAX && line.iter().all(is_plain);
     let mut lines = content.split_inclusive(|byte| *byte == b'\n');
     lines.all(|line| fits(line.strip_suffix(b"\r\n").unwrap_or(line)))
         && memchr::memmem::find(content, boundary.as_bytes()).is_none()
@@ -323,14 +323,14 @@ fn disposition_words(how: &str, name: &str) -> Vec<String> {
         words.last_mut().into_iter().for_each(|last| last.push(';'));
         words.push(parameter);
     };
-    if is_plain(&name) && name.len() <= WORD_OCTETS_MAX {
+    if is_plain(&name) && name.len() <= WORD_BYTES_MAX {
         add(format!("filename=\"{name}\""));
         return words;
     }
     let mut number = 0;
     let mut section = "utf-8''".to_owned();
     for escaped in name.chars().map(file_name::escaped) {
-        if section.len() + escaped.len() > WORD_OCTETS_MAX {
+        if section.len() + escaped.len() > WORD_BYTES_MAX {
             add(format!(
                 "filename*{number}*={}",
                 std::mem::take(&mut section)

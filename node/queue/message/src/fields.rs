@@ -35,22 +35,22 @@ const NAMES: [(&str, Name); 14] = [
     ("Content-Location", Name::Location),
 ];
 
-/// The rest of a longer list of addresses or references is not read, octets.
-pub(crate) const LIST_OCTETS_MAX: usize = 64 << 10;
+/// The rest of a longer list of addresses or references is not read, bytes.
+pub(crate) const LIST_BYTES_MAX: usize = 64 << 10;
 
 /// The rest of any other field is not read beyond this length.
-const FIELD_OCTETS_MAX: usize = 4 << 10;
+const FIELD_BYTES_MAX: usize = 4 << 10;
 
 impl Name {
     fn has_addresses(self) -> bool {
         matches!(self, Self::From | Self::To | Self::Cc | Self::ReplyTo)
     }
 
-    fn octets_max(self) -> usize {
+    fn bytes_max(self) -> usize {
         if self.has_addresses() || self == Self::References {
-            LIST_OCTETS_MAX
+            LIST_BYTES_MAX
         } else {
-            FIELD_OCTETS_MAX
+            FIELD_BYTES_MAX
         }
     }
 }
@@ -58,7 +58,7 @@ impl Name {
 #[derive(Debug, Default)]
 pub(crate) struct Fields {
     values: [Vec<u8>; NAMES.len()],
-    /// For each value: its last octet that is no blank is `;`. A search for that octet could take long for each line.
+    /// For each value: its last byte that is no blank is `;`. A search for that byte could take long for each line.
     ends_with_semicolon: [bool; NAMES.len()],
     /// The field that a folded line continues, if it is kept.
     current: Option<Name>,
@@ -119,7 +119,7 @@ impl Fields {
     fn append(&mut self, text: &[u8]) {
         if let Some(name) = self.current {
             let value = &mut self.values[name as usize];
-            let kept = &text[..text.len().min(name.octets_max() - value.len())];
+            let kept = &text[..text.len().min(name.bytes_max() - value.len())];
             value.extend(kept);
             if let Some(last) = kept.trim_ascii_end().last() {
                 self.ends_with_semicolon[name as usize] = *last == b';';

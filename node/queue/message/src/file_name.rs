@@ -2,9 +2,9 @@
 
 use crate::{line, shown};
 
-/// File systems allow 255 octets, and browsers add a number.
-const NAME_OCTETS_MAX: usize = 200;
-const EXTENSION_OCTETS_MAX: usize = 16;
+/// File systems allow 255 bytes, and browsers add a number.
+const NAME_BYTES_MAX: usize = 200;
+const EXTENSION_BYTES_MAX: usize = 16;
 
 /// The name without anything that means a folder, a device or a hidden file. Never empty.
 pub(crate) fn safe(name: &str) -> String {
@@ -15,9 +15,9 @@ pub(crate) fn safe(name: &str) -> String {
         return "attachment".to_owned();
     }
     let dot = name.rfind('.');
-    let dot = dot.filter(|dot| name.len() - dot <= EXTENSION_OCTETS_MAX);
+    let dot = dot.filter(|dot| name.len() - dot <= EXTENSION_BYTES_MAX);
     let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
-    let stem = line::cut(stem, NAME_OCTETS_MAX - extension.len());
+    let stem = line::cut(stem, NAME_BYTES_MAX - extension.len());
     let name = [stem, extension].concat();
     let name = name.trim_end_matches(is_padding);
     if is_device(name) {

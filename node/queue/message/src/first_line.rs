@@ -2,7 +2,7 @@
 
 use crate::{line, shown};
 
-const OCTETS_MAX: usize = 160;
+const BYTES_MAX: usize = 160;
 
 /// The first words of `text` on one line, without quotations, signature, rulers and the targets of links.
 #[must_use]
@@ -14,7 +14,7 @@ pub fn first_line(text: &str) -> String {
         .filter(|line| !line.trim().is_empty())
         .peekable();
     let mut first = String::new();
-    while first.len() < OCTETS_MAX
+    while first.len() < BYTES_MAX
         && let Some(line) = lines.next()
     {
         let is_attribution = line.trim_end().ends_with(':') && lines.peek().is_some_and(is_quoted);
@@ -25,7 +25,7 @@ pub fn first_line(text: &str) -> String {
         }
     }
     let first = shown(&first);
-    line::cut(&first, OCTETS_MAX).trim_end().to_owned()
+    line::cut(&first, BYTES_MAX).trim_end().to_owned()
 }
 
 fn is_noise(word: &str) -> bool {

@@ -10,8 +10,8 @@ use crate::fields::Name;
 use crate::structure::Structure;
 use crate::{Mailbox, mailbox, shown};
 
-/// A longer id does not fit a line of a reply, octets.
-const ID_OCTETS_MAX: usize = 900;
+/// A longer id does not fit a line of a reply, bytes.
+const ID_BYTES_MAX: usize = 900;
 
 /// The sender wrote these fields, so they prove nothing. All texts are sanitized by [`shown`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -30,17 +30,17 @@ pub struct Header {
 
 impl Header {
     /// So much of a message is read: the longest header that a node accepts, and the header of the first part.
-    pub const OCTETS_MAX: usize = 272 << 10;
+    pub const BYTES_MAX: usize = 272 << 10;
 
     #[must_use]
     pub fn read(beginning: &[u8]) -> Self {
         let mut structure = Structure::default();
-        structure.read(&beginning[..beginning.len().min(Self::OCTETS_MAX)]);
+        structure.read(&beginning[..beginning.len().min(Self::BYTES_MAX)]);
         structure.finish();
-        Self::of(&structure)
+        Self::from_structure(&structure)
     }
 
-    pub(crate) fn of(message: &Structure) -> Self {
+    pub(crate) fn from_structure(message: &Structure) -> Self {
         let ids = |name| ids(&text(message, name));
         let mut references = ids(Name::References);
         if references.is_empty() {
@@ -92,5 +92,5 @@ fn ids(text: &str) -> Vec<String> {
 
 pub(crate) fn is_id(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'<' && byte != b'>';
-    (1..=ID_OCTETS_MAX).contains(&text.len()) && text.bytes().all(is_plain)
+    (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_plain)
 }

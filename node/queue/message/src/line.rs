@@ -32,7 +32,7 @@ pub(crate) fn lines(text: &str) -> String {
     text.replace(|c: char| c.is_control() && c != '\n' && c != '\t', "")
 }
 
-/// Truncates the text to at most `octets`, at a character boundary.
-pub(crate) fn cut(text: &str, octets: usize) -> &str {
-    &text[..text.floor_char_boundary(octets)]
+/// Truncates the text to at most `bytes`, at a character boundary.
+pub(crate) fn cut(text: &str, bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes)]
 }

@@ -9,7 +9,7 @@ const LINKS_MAX: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Link {
-    /// The link's range in the text, in octets.
+    /// The link's range in the text, in bytes.
     pub range: Range<usize>,
     /// Begins with `https:`, `http:` or `mailto:`.
     pub url: String,

@@ -11,11 +11,11 @@ use crate::{line, shown};
 /// The most recipients of one message that a person writes. RFC 5321 section 4.5.3.1.8 promises no more.
 pub const RECIPIENTS_MAX: usize = 100;
 
-/// A longer name that was typed is cut, octets. One name can stand for many addresses.
-const NAME_OCTETS_MAX: usize = 512;
+/// A longer name that was typed is cut, bytes. One name can stand for many addresses.
+const NAME_BYTES_MAX: usize = 512;
 
-/// The most octets of the input that an error quotes.
-const QUOTE_OCTETS_MAX: usize = 100;
+/// The most bytes of the input that an error quotes.
+const QUOTE_BYTES_MAX: usize = 100;
 
 /// Either the name or the address may be empty. An address from a message need not be valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -63,7 +63,7 @@ pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, BadRecipients> {
     let mut all = Vec::new();
     for entry in typed_entries(typed) {
         let wrong = || {
-            BadRecipients::NotAnAddress(line::cut(&shown(entry.text), QUOTE_OCTETS_MAX).to_owned())
+            BadRecipients::NotAnAddress(line::cut(&shown(entry.text), QUOTE_BYTES_MAX).to_owned())
         };
         let (name, addresses) = match entry.bracketed {
             Some(_) if !entry.after.trim().is_empty() => return Err(wrong()),
@@ -85,7 +85,7 @@ pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, BadRecipients> {
                 return Err(BadRecipients::TooMany);
             }
             all.push(Mailbox {
-                name: line::cut(&name, NAME_OCTETS_MAX).trim_end().to_owned(),
+                name: line::cut(&name, NAME_BYTES_MAX).trim_end().to_owned(),
                 address: sendable(&shown(without_route(address))).ok_or_else(wrong)?,
             });
         }

@@ -10,13 +10,13 @@ use crate::part::{Part, Role};
 use crate::structure::Structure;
 use crate::{Header, Html, Invitation, TooComplex, file_name, line};
 
-/// The most octets of text and HTML parts that are decoded, counted before decoding.
-const BODIES_OCTETS_MAX: usize = 12 << 20;
-pub(crate) const TEXT_OCTETS_MAX: usize = 1 << 20;
+/// The most bytes of text and HTML parts that are decoded, counted before decoding.
+const BODIES_BYTES_MAX: usize = 12 << 20;
+pub(crate) const TEXT_BYTES_MAX: usize = 1 << 20;
 const CUT_NOTE: &str = "[The text is too long to show. Download the message to read all of it.]";
 
 pub struct Message<'a> {
-    octets: &'a [u8],
+    bytes: &'a [u8],
     header: Header,
     parts: Vec<Part>,
     /// The parts that the HTML shows.
@@ -72,12 +72,12 @@ impl Attachment<'_> {
 }
 
 impl<'a> Message<'a> {
-    pub fn read(octets: &'a [u8]) -> Result<Self, TooComplex> {
-        let structure = Structure::of(octets);
+    pub fn read(bytes: &'a [u8]) -> Result<Self, TooComplex> {
+        let structure = Structure::parse(bytes);
         structure.too_complex.map_or(Ok(()), Err)?;
         Ok(Self {
-            octets,
-            header: Header::of(&structure),
+            bytes,
+            header: Header::from_structure(&structure),
             parts: structure.parts.unwrap_or_default(),
             shown_pictures: OnceLock::new(),
         })
@@ -92,21 +92,21 @@ impl<'a> Message<'a> {
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
-        let mut octets_left = BODIES_OCTETS_MAX;
+        let mut bytes_left = BODIES_BYTES_MAX;
         for part in self.bodies(Role::Text) {
-            let body = self.decoded(part, octets_left);
+            let body = self.decoded(part, bytes_left);
             let body = match part.role {
-                Role::Html => line::lines(&html::as_text(&body, TEXT_OCTETS_MAX)),
+                Role::Html => line::lines(&html::as_text(&body, TEXT_BYTES_MAX)),
                 _ => body,
             };
             if !text.is_empty() && !body.trim().is_empty() {
                 text.push_str("\n\n");
             }
             text.push_str(body.trim_start_matches('\n').trim_end());
-            if text.len() > TEXT_OCTETS_MAX || part.range.len() > octets_left {
-                return format!("{}\n\n{CUT_NOTE}", line::cut(&text, TEXT_OCTETS_MAX));
+            if text.len() > TEXT_BYTES_MAX || part.range.len() > bytes_left {
+                return format!("{}\n\n{CUT_NOTE}", line::cut(&text, TEXT_BYTES_MAX));
             }
-            octets_left -= part.range.len();
+            bytes_left -= part.range.len();
         }
         text
     }
@@ -148,7 +148,7 @@ impl<'a> Message<'a> {
             .parts
             .iter()
             .find(|it| matches!(&*it.media_type, "text/calendar" | "application/ics"))?;
-        Invitation::read(&part.content(self.octets), &part.charset, &part.purpose)
+        Invitation::read(&part.content(self.bytes), &part.charset, &part.purpose)
     }
 
     #[must_use]
@@ -174,12 +174,12 @@ impl<'a> Message<'a> {
     /// `None`: the message is shown as text.
     #[must_use]
     pub fn forward(&self) -> Option<Forward> {
-        self.build_page(Pictures::for_mail(self.octets, &self.parts))?
+        self.build_page(Pictures::for_mail(self.bytes, &self.parts))?
             .for_mail()
     }
 
     fn attachment(&self, part: &Part) -> Attachment<'a> {
-        let content = part.content(self.octets);
+        let content = part.content(self.bytes);
         let name = match (part.media_type.as_str(), part.name.clone()) {
             ("message/rfc822" | "message/global", name) => {
                 message_name(name.unwrap_or_else(|| Header::read(&content).subject))
@@ -201,19 +201,19 @@ impl<'a> Message<'a> {
     }
 
     fn page(&self) -> Option<(Html, BTreeSet<usize>)> {
-        self.build_page(Pictures::new(self.octets, &self.parts))?
+        self.build_page(Pictures::new(self.bytes, &self.parts))?
             .finish()
     }
 
     fn build_page<'m>(&self, pictures: Pictures<'m>) -> Option<Page<'m>> {
         let bodies = self.bodies(Role::Html);
-        let octets: usize = bodies.iter().map(|it| it.range.len()).sum();
-        if octets > BODIES_OCTETS_MAX || bodies.iter().all(|it| it.role != Role::Html) {
+        let bytes: usize = bodies.iter().map(|it| it.range.len()).sum();
+        if bytes > BODIES_BYTES_MAX || bodies.iter().all(|it| it.role != Role::Html) {
             return None;
         }
         let mut page = Page::new(pictures);
         for part in bodies {
-            let body = self.decoded(part, BODIES_OCTETS_MAX);
+            let body = self.decoded(part, BODIES_BYTES_MAX);
             match part.role {
                 Role::Html => page.add_html(&body)?,
                 _ => page.add_text(&body)?,
@@ -222,8 +222,8 @@ impl<'a> Message<'a> {
         Some(page)
     }
 
-    fn decoded(&self, part: &Part, octets_max: usize) -> String {
-        let content = part.beginning(self.octets, octets_max);
+    fn decoded(&self, part: &Part, bytes_max: usize) -> String {
+        let content = part.beginning(self.bytes, bytes_max);
         let label = match part.charset.as_str() {
             "" if part.role == Role::Html => html::charset(&content),
             label => label.to_owned(),
@@ -237,7 +237,7 @@ impl<'a> Message<'a> {
 
     /// The bodies to show. Of alternatives, the one in the `wanted` form.
     fn bodies(&self, wanted: Role) -> Vec<&Part> {
-        let is_blank = |it: &Part| self.octets[it.range.clone()].trim_ascii().is_empty();
+        let is_blank = |it: &Part| self.bytes[it.range.clone()].trim_ascii().is_empty();
         let bodies = self.parts.iter().filter(|it| it.is_body() && !is_blank(it));
         chosen(&bodies.collect::<Vec<_>>(), 0, wanted)
     }

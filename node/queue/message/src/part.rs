@@ -29,7 +29,7 @@ pub(crate) enum Multipart {
 }
 
 impl Multipart {
-    pub(crate) fn of(media_type: &str) -> Option<Self> {
+    pub(crate) fn from_media_type(media_type: &str) -> Option<Self> {
         Some(match media_type.strip_prefix("multipart/")? {
             "alternative" => Self::Alternative,
             "related" => Self::Related,
@@ -148,10 +148,10 @@ impl Part {
         self.transfer.decode(&message[self.range.clone()])
     }
 
-    /// Decodes the first `octets` of the encoded content.
-    pub(crate) fn beginning<'a>(&self, message: &'a [u8], octets: usize) -> Cow<'a, [u8]> {
+    /// Decodes the first `bytes` of the encoded content.
+    pub(crate) fn beginning<'a>(&self, message: &'a [u8], bytes: usize) -> Cow<'a, [u8]> {
         let encoded = &message[self.range.clone()];
-        self.transfer.decode(&encoded[..encoded.len().min(octets)])
+        self.transfer.decode(&encoded[..encoded.len().min(bytes)])
     }
 }
 

@@ -6,7 +6,7 @@ use memchr::memmem::Finder;
 
 use crate::encoding::parameters::Parameters;
 use crate::encoding::transfer::without_line_end;
-use crate::fields::{Fields, LIST_OCTETS_MAX, Name};
+use crate::fields::{Fields, LIST_BYTES_MAX, Name};
 use crate::part::{Branch, Multipart, Part, Position, Role};
 
 const PARTS_MAX: usize = 2000;
@@ -50,7 +50,7 @@ pub(crate) struct Structure {
     open: Vec<Open>,
     fields: Fields,
     state: State,
-    /// The octets that were read, and where the current line begins.
+    /// The bytes that were read, and where the current line begins.
     at: usize,
     line_start: usize,
     /// The beginning of a line that the last piece did not end.
@@ -71,7 +71,7 @@ enum State {
 
 impl Structure {
     /// Reads a whole message, and collects its parts.
-    pub(crate) fn of(message: &[u8]) -> Self {
+    pub(crate) fn parse(message: &[u8]) -> Self {
         let mut structure = Self {
             parts: Some(Vec::new()),
             ..Self::default()
@@ -117,7 +117,7 @@ impl Structure {
         self.too_complex.is_some() || (self.state != State::Header && self.open.is_empty())
     }
 
-    /// Goes to the next line that may be a boundary. Returns the octets used.
+    /// Goes to the next line that may be a boundary. Returns the bytes used.
     fn skip(&mut self, piece: &[u8]) -> usize {
         let line_end = DASHES.find(piece).or(match piece {
             [.., b'\n'] => Some(piece.len() - 1),
@@ -131,11 +131,11 @@ impl Structure {
         length
     }
 
-    /// Reads to the end of the line. Returns the octets used.
+    /// Reads to the end of the line. Returns the bytes used.
     fn collect(&mut self, piece: &[u8]) -> usize {
         let line_end = memchr::memchr(b'\n', piece);
         let length = line_end.map_or(piece.len(), |at| at + 1);
-        let kept = &piece[..length.min(LIST_OCTETS_MAX - self.unfinished.len())];
+        let kept = &piece[..length.min(LIST_BYTES_MAX - self.unfinished.len())];
         self.at += length;
         if line_end.is_none() {
             self.unfinished.extend(kept);
@@ -231,8 +231,8 @@ impl Structure {
 
     fn multipart(&self, kind: &Parameters<'_>) -> Option<Open> {
         Some(Open {
-            kind: Multipart::of(&kind.value)?,
-            boundary: kind.octets("boundary")?.trim_ascii_end().to_vec(),
+            kind: Multipart::from_media_type(&kind.value)?,
+            boundary: kind.bytes("boundary")?.trim_ascii_end().to_vec(),
             number: self.count,
             children: 0,
             has_body: false,

@@ -58,7 +58,7 @@ fn summary(structure: &mut Structure) -> Summary {
 }
 
 fn field(text: &str) -> String {
-    let text = line::cut(text, Summary::FIELD_OCTETS_MAX);
+    let text = line::cut(text, Summary::FIELD_BYTES_MAX);
     text.trim_end().to_owned()
 }
 

@@ -7,11 +7,11 @@ use holdfast_mail::mutant;
 
 /// Looks for a bare CR, a bare LF and a NUL.
 #[derive(Debug, Default)]
-pub(crate) struct Octets {
+pub(crate) struct Bytes {
     after_cr: bool,
 }
 
-impl Octets {
+impl Bytes {
     /// Whether all line ends in `input` are CRLF. A CR may be its last byte.
     pub(crate) fn check(&mut self, mut input: &[u8]) -> bool {
         if mutant("chunks-are-not-strict") {
@@ -57,14 +57,14 @@ mod tests {
             (&[b"a\0"], false),
             (&[b"a\r\r\n"], false),
         ] {
-            let mut octets = Octets::default();
+            let mut bytes = Bytes::default();
             assert_eq!(
-                parts.iter().all(|part| octets.check(part)),
+                parts.iter().all(|part| bytes.check(part)),
                 good,
                 "{parts:?}"
             );
         }
-        let mut octets = Octets::default();
-        assert!(octets.check(b"a\r") && !octets.whole());
+        let mut bytes = Bytes::default();
+        assert!(bytes.check(b"a\r") && !bytes.whole());
     }
 }

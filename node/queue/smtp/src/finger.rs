@@ -2,9 +2,9 @@
 
 use holdfast_mail::Domain;
 
-/// The longest query, octets: the longest domain, `/W`, and some space for text that is ignored. RFC 1288 sets no
+/// The longest query, bytes: the longest domain, `/W`, and some space for text that is ignored. RFC 1288 sets no
 /// limit.
-pub const QUERY_OCTETS_MAX: usize = 512;
+pub const QUERY_BYTES_MAX: usize = 512;
 
 /// Characters that may surround the words of a query. RFC 1288 section 2.2 has only spaces; clients also send the
 /// others.

@@ -7,10 +7,10 @@ use std::time::Duration;
 /// addresses are longer than ASCII ones.
 pub const COMMAND_BYTES_MAX: usize = 2048;
 
-// `holdfast_mail::address` has the limits for addresses: 255 octets for a domain and 256 for a path (RFC 5321
+// `holdfast_mail::address` has the limits for addresses: 255 bytes for a domain and 256 for a path (RFC 5321
 // sections 4.5.3.1.2 and 4.5.3.1.3).
 //
-// A line of content has no limit here. RFC 5321 section 4.5.3.1.6 promises senders 1000 octets, but longer lines
+// A line of content has no limit here. RFC 5321 section 4.5.3.1.6 promises senders 1000 bytes, but longer lines
 // are common. A server that cuts them makes new lines, and some of these may be single dots. So long lines are
 // passed on unchanged, and only the size of the message limits them.
 

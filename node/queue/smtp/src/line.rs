@@ -70,10 +70,10 @@ impl Input {
         }
     }
 
-    /// Takes the line up to `end`, and its line end of `octets` octets.
-    fn take(&mut self, end: usize, octets: usize) -> Line {
+    /// Takes the line up to `end`, and its line end of `bytes` bytes.
+    fn take(&mut self, end: usize, bytes: usize) -> Line {
         let line = self.rest()[..end].to_vec();
-        self.consume(end + octets);
+        self.consume(end + bytes);
         Line::Whole(line)
     }
 }

@@ -63,9 +63,9 @@ pub enum Etrn {
     Queue(String),
 }
 
-/// The longest xtext parameter, octets (RFC 3461 sections 4.2 and 4.4).
-const ORCPT_OCTETS_MAX: usize = 500;
-const ENVID_OCTETS_MAX: usize = 100;
+/// The longest xtext parameter, bytes (RFC 3461 sections 4.2 and 4.4).
+const ORCPT_BYTES_MAX: usize = 500;
+const ENVID_BYTES_MAX: usize = 100;
 
 fn syntax(text: impl Into<String>) -> Reply {
     Reply::new(501, 5, 4, text)
@@ -164,7 +164,7 @@ fn atrn(argument: &str) -> Result<Request, Reply> {
         .map(Request::Atrn)
 }
 
-/// Parses HELO and EHLO. Only their argument may have any octets.
+/// Parses HELO and EHLO. Only their argument may have any bytes.
 fn hello(line: &[u8]) -> Option<Result<Request, Reply>> {
     let (verb, name) = line.trim_ascii().split_at_checked(4)?;
     let request = match &verb.to_ascii_uppercase()[..] {
@@ -266,7 +266,7 @@ fn mail(argument: &str, host: &str) -> Result<Request, Reply> {
             ("RET", Some(value)) if value.eq_ignore_ascii_case("HDRS") => {
                 mail.ret = Some(Ret::Headers);
             }
-            ("ENVID", Some(value)) if value.len() <= ENVID_OCTETS_MAX && is_xtext(value) => {
+            ("ENVID", Some(value)) if value.len() <= ENVID_BYTES_MAX && is_xtext(value) => {
                 mail.envid = Some(value.to_owned());
             }
             _ if is_dispensable(&keyword) => {}
@@ -318,7 +318,7 @@ fn notify(value: &str) -> Option<Notify> {
 /// `addr-type;xtext` (RFC 3461 section 4.2). The type `utf-8` (RFC 6533 section 3) may contain UTF-8; the session
 /// checks whether that is allowed.
 fn is_orcpt(value: &str) -> bool {
-    value.len() <= ORCPT_OCTETS_MAX
+    value.len() <= ORCPT_BYTES_MAX
         && value.split_once(';').is_some_and(|(kind, text)| {
             !kind.is_empty()
                 && kind.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
@@ -487,7 +487,7 @@ mod tests {
 
     #[test]
     fn what_only_decorates_a_notification_is_left_out_where_it_cannot_be_read() {
-        let long = format!("ENVID={}", "a".repeat(ENVID_OCTETS_MAX + 1));
+        let long = format!("ENVID={}", "a".repeat(ENVID_BYTES_MAX + 1));
         for parameter in [
             "ENVID",
             "ENVID=",

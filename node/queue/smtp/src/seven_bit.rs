@@ -6,11 +6,11 @@
 //!                  ─► other content               base64
 //! ```
 //!
-//! Octets that are 7-bit already stay unchanged. So does everything that has no valid 7-bit form or is ambiguous:
-//! octets above 127 in header fields and between parts, an invalid header section, and one that names its type
+//! Bytes that are 7-bit already stay unchanged. So does everything that has no valid 7-bit form or is ambiguous:
+//! bytes above 127 in header fields and between parts, an invalid header section, and one that names its type
 //! twice.
 //!
-//! At most [`HELD_OCTETS_MAX`] octets of the message are in memory at a time. A longer part that is 7-bit up to there
+//! At most [`HELD_BYTES_MAX`] bytes of the message are in memory at a time. A longer part that is 7-bit up to there
 //! is encoded only if its header announces 8 bits, and it is not signed.
 
 mod encoder;
@@ -19,14 +19,14 @@ mod header;
 use encoder::Encoder;
 use header::{Content, Encoding, Header};
 
-/// Octets of a part, with its header section, that are buffered to see whether it is 7-bit.
-pub const HELD_OCTETS_MAX: usize = 128 << 10;
+/// Bytes of a part, with its header section, that are buffered to see whether it is 7-bit.
+pub const HELD_BYTES_MAX: usize = 128 << 10;
 
-/// A longer line is read in pieces of this many octets. No boundary is longer.
-const PIECE_OCTETS: usize = 2048;
+/// A longer line is read in pieces of this many bytes. No boundary is longer.
+const PIECE_BYTES: usize = 2048;
 
-/// Octets of a line without its end (RFC 5322 section 2.1.1).
-const LINE_OCTETS_MAX: usize = 998;
+/// Bytes of a line without its end (RFC 5322 section 2.1.1).
+const LINE_BYTES_MAX: usize = 998;
 
 /// How deeply multiparts may be nested. The boundaries of deeper ones are not kept.
 const DEPTH_MAX: usize = 100;
@@ -69,7 +69,7 @@ enum State {
 impl Default for SevenBit {
     fn default() -> Self {
         Self {
-            piece: Vec::with_capacity(PIECE_OCTETS),
+            piece: Vec::with_capacity(PIECE_BYTES),
             is_within_line: false,
             open: Vec::new(),
             state: State::Header { of_message: true },
@@ -79,14 +79,14 @@ impl Default for SevenBit {
 }
 
 impl SevenBit {
-    /// Takes the next octets of the message, in pieces of any size.
-    pub fn push(&mut self, mut octets: &[u8], out: &mut Vec<u8>) {
-        while !octets.is_empty() {
-            let room = (PIECE_OCTETS - self.piece.len()).min(octets.len());
-            let end = memchr::memchr(b'\n', &octets[..room]).map_or(room, |at| at + 1);
-            self.piece.extend_from_slice(&octets[..end]);
-            octets = &octets[end..];
-            if self.piece.ends_with(b"\r\n") || self.piece.len() == PIECE_OCTETS {
+    /// Takes the next bytes of the message, in pieces of any size.
+    pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) {
+        while !bytes.is_empty() {
+            let room = (PIECE_BYTES - self.piece.len()).min(bytes.len());
+            let end = memchr::memchr(b'\n', &bytes[..room]).map_or(room, |at| at + 1);
+            self.piece.extend_from_slice(&bytes[..end]);
+            bytes = &bytes[end..];
+            if self.piece.ends_with(b"\r\n") || self.piece.len() == PIECE_BYTES {
                 self.flush_piece(out);
             }
         }
@@ -102,7 +102,7 @@ impl SevenBit {
     fn flush_piece(&mut self, out: &mut Vec<u8>) {
         let mut piece = std::mem::take(&mut self.piece);
         // The CR may be the first half of a line end.
-        let is_cut = piece.len() == PIECE_OCTETS && piece.ends_with(b"\r");
+        let is_cut = piece.len() == PIECE_BYTES && piece.ends_with(b"\r");
         piece.truncate(piece.len() - usize::from(is_cut));
         self.take(&piece, out);
         piece.clear();
@@ -126,7 +126,7 @@ impl SevenBit {
             State::Encoding(encoder) => encoder.push(piece, out),
             State::Unsure(header) => {
                 self.buffered.extend_from_slice(piece);
-                let is_long = self.buffered.len() > HELD_OCTETS_MAX;
+                let is_long = self.buffered.len() > HELD_BYTES_MAX;
                 if !is_seven_bit(piece) || is_long && !header.is_seven_bit && !self.is_signed() {
                     self.encode(out);
                 } else if is_long {
@@ -138,7 +138,7 @@ impl SevenBit {
                 self.buffered.extend_from_slice(piece);
                 if begins && piece == b"\r\n" {
                     self.end_header(of_message, out);
-                } else if begins && !header::is_line(piece) || self.buffered.len() > HELD_OCTETS_MAX
+                } else if begins && !header::is_line(piece) || self.buffered.len() > HELD_BYTES_MAX
                 {
                     self.end_part(false, out);
                 }
@@ -174,7 +174,7 @@ impl SevenBit {
             Content::Text | Content::Data => return self.state = State::Unsure(header),
             Content::Message => State::Header { of_message: true },
             Content::Multipart { boundary, .. }
-                if self.open.len() == DEPTH_MAX || boundary.len() > PIECE_OCTETS / 2 =>
+                if self.open.len() == DEPTH_MAX || boundary.len() > PIECE_BYTES / 2 =>
             {
                 return self.end_part(false, out);
             }
@@ -213,7 +213,7 @@ impl SevenBit {
             _ => (Encoding::Base64, Encoder::data()),
         };
         let content = header.write(&self.buffered, encoding, out);
-        for line in content.split_inclusive(|octet| *octet == b'\n') {
+        for line in content.split_inclusive(|byte| *byte == b'\n') {
             encoder.push(line, out);
         }
         self.buffered.clear();
@@ -243,7 +243,7 @@ impl SevenBit {
 /// Whether a line, or a piece of one, is 7-bit data (RFC 2045 section 2.7).
 fn is_seven_bit(piece: &[u8]) -> bool {
     let text = piece.strip_suffix(b"\r\n").unwrap_or(piece);
-    text.len() <= LINE_OCTETS_MAX
+    text.len() <= LINE_BYTES_MAX
         && text.is_ascii()
         && memchr::memchr3(b'\r', b'\n', 0, text).is_none()
 }

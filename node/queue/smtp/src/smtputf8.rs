@@ -1,5 +1,5 @@
 //! Checks whether a message needs SMTPUTF8 (RFC 6531): if an address or the header section is not ASCII. The
-//! content may have any octets without it.
+//! content may have any bytes without it.
 
 use std::borrow::Cow;
 
@@ -21,7 +21,7 @@ pub fn ascii(address: &Address) -> Option<Cow<'_, str>> {
 #[must_use]
 pub fn has_ascii_header(message: &[u8]) -> Option<bool> {
     let mut section = 0;
-    for line in message.split_inclusive(|octet| *octet == b'\n') {
+    for line in message.split_inclusive(|byte| *byte == b'\n') {
         if line == b"\r\n" {
             return Some(message[..section].is_ascii());
         }

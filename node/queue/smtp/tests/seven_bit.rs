@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_fuzz::Random;
-use holdfast_smtp::seven_bit::{HELD_OCTETS_MAX, SevenBit};
+use holdfast_smtp::seven_bit::{HELD_BYTES_MAX, SevenBit};
 
 fn converted(message: &[u8]) -> Vec<u8> {
     let mut converter = SevenBit::default();
@@ -32,10 +32,10 @@ fn examples() {
     }
 }
 
-/// RFC 2045 section 2.7: "7bit data" has no octet above 127, no NUL, and lines of at most 998 octets.
+/// RFC 2045 section 2.7: "7bit data" has no byte above 127, no NUL, and lines of at most 998 bytes.
 fn is_seven_bit(message: &[u8]) -> bool {
     let good = |line: &[u8]| line.len() <= 998 + 2 && line.is_ascii() && !line.contains(&0);
-    message.split_inclusive(|octet| *octet == b'\n').all(good)
+    message.split_inclusive(|byte| *byte == b'\n').all(good)
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn whatever_parts_a_message_has_each_is_the_same_when_it_is_decoded() {
 #[test]
 fn a_signed_part_in_ascii_stays_as_it_is_at_any_size() {
     for label in ["", "Content-Transfer-Encoding: 8bit\r\n"] {
-        for lines in [1, HELD_OCTETS_MAX] {
+        for lines in [1, HELD_BYTES_MAX] {
             let text = "plain\r\n".repeat(lines);
             let signed = format!(
                 "--s\r\nContent-Type: text/plain\r\n{label}\r\n{text}--s\r\n\r\nsignature\r\n--s--\r\n"
@@ -117,7 +117,7 @@ fn a_long_message_is_not_held() {
             came += text.len();
             went += out.len();
             out.clear();
-            assert!(came <= went + head.len() + HELD_OCTETS_MAX + text.len());
+            assert!(came <= went + head.len() + HELD_BYTES_MAX + text.len());
         }
     }
 }

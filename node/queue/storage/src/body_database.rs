@@ -35,13 +35,13 @@ pub(crate) enum Compaction {
 
 pub(crate) struct BodyDatabase {
     /// `None`: it could not be opened again, and the process ends.
-    opened: RwLock<Option<Opened>>,
+    opened: RwLock<Option<OpenDatabase>>,
     dir: PathBuf,
     db_options: rocksdb::Options,
     options: Options,
 }
 
-struct Opened {
+struct OpenDatabase {
     db: DB,
     /// Increases at each reopening, so that writers that fail together reopen the database only once.
     open_count: u64,
@@ -49,7 +49,7 @@ struct Opened {
     unsealed: Mutex<UnsealedBlobs>,
 }
 
-impl Opened {
+impl OpenDatabase {
     fn new(
         dir: &Path,
         mut db_options: rocksdb::Options,
@@ -117,7 +117,7 @@ impl BodyDatabase {
         db_options: rocksdb::Options,
         options: Options,
     ) -> Result<Self, StoreError> {
-        let opened = Opened::new(dir, db_options.clone(), Compaction::All, 0)?;
+        let opened = OpenDatabase::new(dir, db_options.clone(), Compaction::All, 0)?;
         Ok(Self {
             opened: RwLock::new(Some(opened)),
             dir: dir.to_owned(),
@@ -126,7 +126,7 @@ impl BodyDatabase {
         })
     }
 
-    fn opened(&self) -> io::Result<MappedRwLockReadGuard<'_, Opened>> {
+    fn opened(&self) -> io::Result<MappedRwLockReadGuard<'_, OpenDatabase>> {
         RwLockReadGuard::try_map(self.opened.read(), Option::as_ref)
             .map_err(|_| io::Error::other(NEEDS_RESTART))
     }
@@ -202,7 +202,11 @@ impl BodyDatabase {
         Ok(())
     }
 
-    fn reopen_without_blob_gc(&self, old: Opened, damage: &rocksdb::Error) -> io::Result<Opened> {
+    fn reopen_without_blob_gc(
+        &self,
+        old: OpenDatabase,
+        damage: &rocksdb::Error,
+    ) -> io::Result<OpenDatabase> {
         tracing::error!(
             "{} has damaged data: {damage}. This node goes on, reads all its bodies, and fetches the bad ones from \
              the other nodes. Check the disk",
@@ -211,7 +215,7 @@ impl BodyDatabase {
         let written = old.db.latest_sequence_number();
         let open_count = old.open_count + 1;
         drop(old);
-        let new = Opened::new(
+        let new = OpenDatabase::new(
             &self.dir,
             self.db_options.clone(),
             Compaction::BlobsDamaged,

@@ -71,7 +71,7 @@ const COMPACTION_READ_ERRORS: [&str; 2] = [NEEDS_RESTART, "Corruption: Blob CRC 
 
 impl Severity {
     #[must_use]
-    pub fn of(error: &str) -> Self {
+    pub fn from_error(error: &str) -> Self {
         if mutant("every-error-is-final") {
             return Final;
         }
@@ -127,13 +127,13 @@ mod tests {
             // A temporary and a final error in one text.
             ("No space left on device; Input/output error", Final),
         ] {
-            assert_eq!(Severity::of(error), severity, "{error}");
+            assert_eq!(Severity::from_error(error), severity, "{error}");
         }
     }
 
     #[test]
     fn what_rocksdb_says_of_an_error_is_found_in_the_table() {
         let error = rocksdb::DB::open_default("/proc/none/database").unwrap_err();
-        assert_eq!(Severity::of(error.as_ref()), Restarts, "{error}");
+        assert_eq!(Severity::from_error(error.as_ref()), Restarts, "{error}");
     }
 }

@@ -243,7 +243,7 @@ async fn run(
 
 /// Filters an error of `after`. The flush itself has succeeded, so after a temporary error `after` is only retried.
 fn ignore_unless_final(error: io::Error) -> io::Result<()> {
-    match Severity::of(&error.to_string()) {
+    match Severity::from_error(&error.to_string()) {
         Severity::Final => Err(error),
         _ => {
             tracing::warn!(

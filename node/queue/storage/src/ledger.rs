@@ -346,13 +346,13 @@ impl Store {
         let mut batch = self.begin_write();
         // Remove what an unfinished installation left.
         batch.delete_range_cf(&state, [new], [new + 1]);
-        let mut octets = 0;
+        let mut bytes = 0;
         for (count, row) in rows.enumerate() {
             let (key, value) = row?;
-            octets += value.len();
+            bytes += value.len();
             batch.put_cf(&state, row_key(new, &key), value);
-            if count % INSTALL_ROWS == INSTALL_ROWS - 1 || octets >= holdfast_ledger::BATCH_OCTETS {
-                octets = 0;
+            if count % INSTALL_ROWS == INSTALL_ROWS - 1 || bytes >= holdfast_ledger::BATCH_BYTES {
+                bytes = 0;
                 self.write(std::mem::replace(&mut batch, self.begin_write()))?;
             }
         }

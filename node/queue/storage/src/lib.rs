@@ -127,7 +127,8 @@ impl Options {
         let fallback = format!("{what} in {} failed: {error}", dir.display());
         let cause = is_secondary_error(error).then(|| self.failures.cause(dir));
         let why = cause.flatten().unwrap_or(fallback);
-        if self.failures.record_if_first(dir, &why) && Severity::of(&why) == Severity::Final {
+        if self.failures.record_if_first(dir, &why) && Severity::from_error(&why) == Severity::Final
+        {
             poison(dir, &why);
         }
         (self.fatal)(why);
@@ -150,7 +151,7 @@ impl Failures {
     /// Records the failure if it is the first in `dir`, or the first final one. Returns whether it was recorded.
     fn record_if_first(&self, dir: &Path, why: &str) -> bool {
         let mut all = self.0.lock();
-        let is_final = |why: &str| Severity::of(why) == Severity::Final;
+        let is_final = |why: &str| Severity::from_error(why) == Severity::Final;
         let record_if_first = match all.get(dir) {
             None => true,
             Some(cause) => is_final(why) && !is_final(cause),
@@ -199,7 +200,7 @@ fn poison(dir: &Path, why: &str) {
 fn not_opened(path: &Path, error: rocksdb::Error) -> StoreError {
     let path = path.to_owned();
     let why = error.to_string();
-    match (error.kind(), Severity::of(&why)) {
+    match (error.kind(), Severity::from_error(&why)) {
         (_, Severity::Waits(_)) => StoreError::NotOpened { path, why },
         (rocksdb::ErrorKind::Corruption, _) => StoreError::Damaged { path, why },
         _ => StoreError::NotOpened { path, why },
@@ -216,7 +217,7 @@ fn refuse_poisoned(dir: &Path) -> Result<(), StoreError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(in_dir(error)),
     };
-    if Severity::of(&why) == Severity::Final {
+    if Severity::from_error(&why) == Severity::Final {
         return Err(StoreError::Poisoned {
             path: dir.to_owned(),
             why,

@@ -39,14 +39,14 @@ pub(crate) struct RowCache(Mutex<Inner>);
 
 struct Inner {
     version: Version,
-    rows: Cache<Box<[u8]>, Known<Value>, ByMemory>,
+    rows: Cache<Box<[u8]>, Versioned<Value>, ByMemory>,
     /// The first rows of each table. The first byte of a key names its table.
-    heads: HashMap<u8, Known<Head>>,
+    heads: HashMap<u8, Versioned<Head>>,
     /// For each table: the reads of missing rows since its last write.
     misses: [u32; 256],
 }
 
-struct Known<T> {
+struct Versioned<T> {
     since: Version,
     value: T,
 }
@@ -60,8 +60,8 @@ struct Head {
 #[derive(Clone)]
 struct ByMemory;
 
-impl Weighter<Box<[u8]>, Known<Value>> for ByMemory {
-    fn weight(&self, key: &Box<[u8]>, row: &Known<Value>) -> u64 {
+impl Weighter<Box<[u8]>, Versioned<Value>> for ByMemory {
+    fn weight(&self, key: &Box<[u8]>, row: &Versioned<Value>) -> u64 {
         (ROW_OVERHEAD_BYTES + key.len() + len(&row.value)) as u64
     }
 }
@@ -70,7 +70,7 @@ fn len(value: &Value) -> usize {
     value.as_ref().map_or(0, Vec::len)
 }
 
-impl<T> Known<T> {
+impl<T> Versioned<T> {
     fn at(&self, version: Version) -> Option<&T> {
         (self.since <= version || mutant("old-view-reads-new-rows")).then_some(&self.value)
     }
@@ -152,7 +152,7 @@ impl RowCache {
                 is_whole: rows.len() < limit,
                 rows: rows.clone(),
             };
-            inner.heads.insert(table, Known { since: at, value });
+            inner.heads.insert(table, Versioned { since: at, value });
         }
         Ok(rows)
     }
@@ -170,7 +170,7 @@ impl RowCache {
             if len(&value) > VALUE_BYTES_MAX {
                 inner.rows.remove(&key[..]);
             } else if let Some(mut row) = inner.rows.peek_mut(&key[..]) {
-                *row = Known { since, value };
+                *row = Versioned { since, value };
             }
         }
         since
@@ -188,7 +188,7 @@ impl Inner {
 
     fn insert(&mut self, since: Version, key: Box<[u8]>, value: Value) {
         if self.is_newest(since) && len(&value) <= VALUE_BYTES_MAX {
-            self.rows.insert(key, Known { since, value });
+            self.rows.insert(key, Versioned { since, value });
         }
     }
 

@@ -11,10 +11,10 @@ use parking_lot::{Condvar, Mutex};
 use crate::pace::Pace;
 
 /// The limit of the backlog: the lines of some thousand messages. The writing thread can hold as much again.
-const BACKLOG_OCTETS_MAX: usize = 1 << 20;
+const BACKLOG_BYTES_MAX: usize = 1 << 20;
 
 /// Further room that only errors get, so that the reason for the end of the process is not dropped.
-const ERROR_OCTETS_MAX: usize = 64 << 10;
+const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// How long the end of the process waits for the reader.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
@@ -58,7 +58,7 @@ struct Backlog {
 
 struct State {
     events: Vec<Vec<u8>>,
-    octets: usize,
+    bytes: usize,
     dropped: u64,
     /// Events are waiting, or being written.
     is_busy: bool,
@@ -69,7 +69,7 @@ impl Backlog {
         Self {
             state: Mutex::new(State {
                 events: Vec::new(),
-                octets: 0,
+                bytes: 0,
                 dropped: 0,
                 is_busy: false,
             }),
@@ -79,10 +79,10 @@ impl Backlog {
     }
 
     fn add(&self, event: &[u8], is_error: bool) {
-        let room = BACKLOG_OCTETS_MAX + if is_error { ERROR_OCTETS_MAX } else { 0 };
+        let room = BACKLOG_BYTES_MAX + if is_error { ERROR_BYTES_MAX } else { 0 };
         let mut state = self.state.lock();
-        if state.octets < room {
-            state.octets += event.len();
+        if state.bytes < room {
+            state.bytes += event.len();
             state.events.push(event.to_vec());
         } else {
             state.dropped += 1;
@@ -99,7 +99,7 @@ impl Backlog {
         self.has_events.wait_while(&mut state, |it| !it.is_busy);
         let events = std::mem::take(&mut state.events);
         let dropped = std::mem::take(&mut state.dropped);
-        state.octets = 0;
+        state.bytes = 0;
         drop(state);
         if dropped > 0 {
             report(dropped);
@@ -141,7 +141,7 @@ mod tests {
         for number in 0..LINES {
             BACKLOG.add(format!("{number:099}\n").as_bytes(), false);
         }
-        assert!(BACKLOG.state.lock().octets <= BACKLOG_OCTETS_MAX + ERROR_OCTETS_MAX);
+        assert!(BACKLOG.state.lock().bytes <= BACKLOG_BYTES_MAX + ERROR_BYTES_MAX);
         BACKLOG.add(b"this node stops\n", true);
         BACKLOG.flush(Duration::from_millis(10));
 

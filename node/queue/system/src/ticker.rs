@@ -93,7 +93,7 @@ struct Registration {
 impl Ticker {
     /// `task` is the name that is reported if the task does not finish a pass.
     #[must_use]
-    pub fn of(task: &'static str) -> Self {
+    pub fn for_task(task: &'static str) -> Self {
         Self(OF_THE_PROCESS.get().map(|tasks| tasks.add(task)))
     }
 

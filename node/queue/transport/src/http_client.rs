@@ -77,7 +77,7 @@ pub struct Client<'a> {
     pub certificates: Certificates,
     /// The time limit for the whole request, including the DNS look-up.
     pub time_max: Duration,
-    /// The size limit of the response body, octets. 0: the body is not read.
+    /// The size limit of the response body, bytes. 0: the body is not read.
     pub answer_max: usize,
 }
 
@@ -89,7 +89,7 @@ pub struct UrlOrigin<'a> {
 }
 
 impl<'a> UrlOrigin<'a> {
-    pub fn of(url: &'a Uri) -> Result<Self, Error> {
+    pub fn from_url(url: &'a Uri) -> Result<Self, Error> {
         let (is_secure, usual_port) = match url.scheme_str() {
             Some("https") => (true, 443),
             Some("http") => (false, 80),
@@ -161,7 +161,7 @@ impl Client<'_> {
             is_secure,
             host,
             port,
-        } = UrlOrigin::of(&url)?;
+        } = UrlOrigin::from_url(&url)?;
         let authority = url
             .authority()
             .and_then(|it| HeaderValue::from_str(it.as_str()).ok());
@@ -173,7 +173,7 @@ impl Client<'_> {
         let path = url.path_and_query().cloned();
         *request.uri_mut() = path.unwrap_or(PathAndQuery::from_static("/")).into();
 
-        let mut addresses = Addresses::of(self.resolver, self.scope, host, port).await?;
+        let mut addresses = Addresses::resolve(self.resolver, self.scope, host, port).await?;
         loop {
             let (address, stream) = addresses.connect_next().await?;
             let secured = match &self.certificates {
@@ -201,7 +201,7 @@ pub struct Addresses<'a> {
 }
 
 impl<'a> Addresses<'a> {
-    pub async fn of(
+    pub async fn resolve(
         resolver: &Resolver,
         scope: Scope<'a>,
         host: &'a str,

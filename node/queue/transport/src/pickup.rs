@@ -43,7 +43,7 @@ pub struct PickupRequests {
 }
 
 #[derive(Clone, Debug)]
-pub enum Wanted {
+pub enum PickupTarget {
     Domain(Domain),
     /// A configured domain and all its subdomains.
     Below(Domain),
@@ -78,7 +78,7 @@ impl PickupRequests {
         &'a self,
         cluster: &'a Cluster,
         client: IpAddr,
-        wanted: Wanted,
+        wanted: PickupTarget,
         via: &'static str,
     ) -> BoxFuture<'a, Result<Pending, NotStarted>> {
         Box::pin(async move {
@@ -198,18 +198,22 @@ fn counted(cluster: &Cluster, domain: &Domain) -> Result<(bool, Domain), KvError
 }
 
 /// The configured domains that are wanted and that `client` may ask for.
-fn allowed(view: &dyn KvRead, client: IpAddr, wanted: Wanted) -> Result<Vec<Domain>, KvError> {
+fn allowed(
+    view: &dyn KvRead,
+    client: IpAddr,
+    wanted: PickupTarget,
+) -> Result<Vec<Domain>, KvError> {
     let is_in_acl = |domain: &Domain| Ok(query::pickup_acl(view, domain)?.include(client));
     match wanted {
-        Wanted::Domain(domain) => {
+        PickupTarget::Domain(domain) => {
             let domain = names::stored(view, &domain)?;
             let is_known = query::domain(view, &domain)?.is_some()
                 || query::parent_domain(view, &domain)?.is_some();
             let is_allowed = is_known && is_in_acl(&domain)?;
             Ok(is_allowed.then_some(domain).into_iter().collect())
         }
-        Wanted::Nothing => Ok(Vec::new()),
-        Wanted::Below(above) => {
+        PickupTarget::Nothing => Ok(Vec::new()),
+        PickupTarget::Below(above) => {
             let above = names::stored(view, &above)?;
             // `@com` would start the domains of all customers.
             if query::domain(view, &above)?.is_none() {

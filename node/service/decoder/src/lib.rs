@@ -33,7 +33,7 @@ impl<W: Work> Job for W {}
 
 /// Seals [`Job`], so that other crates cannot run a job outside a decoder.
 mod work {
-    use super::{DeserializeOwned, Done, Serialize};
+    use super::{DeserializeOwned, JobResult, Serialize};
     use crate::pool::Pool;
 
     pub trait Work: Serialize + DeserializeOwned + Send + Sync {
@@ -41,11 +41,11 @@ mod work {
         const NAME: &'static str;
 
         fn pool() -> &'static Pool;
-        fn work(self, input: &[u8]) -> Done<Self::Answer>;
+        fn work(self, input: &[u8]) -> JobResult<Self::Answer>;
     }
 }
 
-pub struct Done<A> {
+pub struct JobResult<A> {
     pub answer: A,
     /// Raw data that is too large for the JSON of the answer, such as the content of a file.
     pub output: Vec<u8>,
@@ -75,7 +75,7 @@ pub async fn run<J: Job>(
     customer: &str,
     job: J,
     input: &[&[u8]],
-) -> Result<Done<J::Answer>, Failed> {
+) -> Result<JobResult<J::Answer>, Failed> {
     begin(customer, job, input).await?.take().await
 }
 
@@ -107,18 +107,18 @@ pub async fn begin<J: Job>(customer: &str, job: J, input: &[&[u8]]) -> Result<Re
 impl<J: Job> Ready<J> {
     /// The memory that the result takes.
     #[must_use]
-    pub fn octets(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         2 * self.head.text + self.head.data
     }
 
-    pub async fn take(mut self) -> Result<Done<J::Answer>, Failed> {
+    pub async fn take(mut self) -> Result<JobResult<J::Answer>, Failed> {
         let (text, output) = self.process.result(self.head).await?;
         if !self.head.is_last {
             self.turn.keep(self.process);
         }
         drop(self.turn);
         let answer = holdfast_system::blocking(move || serde_json::from_slice(&text)).await?;
-        Ok(Done {
+        Ok(JobResult {
             answer: answer.map_err(io::Error::from)?,
             output,
         })

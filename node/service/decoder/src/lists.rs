@@ -7,7 +7,7 @@ use holdfast_recipient_files::paging::{Field, Form, Page};
 use holdfast_recipient_files::{Unusable, directory, graph, people};
 use serde::{Deserialize, Serialize};
 
-use crate::Done;
+use crate::JobResult;
 use crate::pool::{LISTS, Pool};
 use crate::work::Work;
 
@@ -22,9 +22,9 @@ macro_rules! reads {
                 &LISTS
             }
 
-            fn work(self, input: &[u8]) -> Done<Self::Answer> {
+            fn work(self, input: &[u8]) -> JobResult<Self::Answer> {
                 let domain = Domain::from_stored(&self.domain).map_err(|why| why.to_string());
-                Done {
+                JobResult {
                     answer: domain.and_then(|domain| self.read(input, &domain)),
                     output: Vec::new(),
                 }
@@ -42,18 +42,18 @@ pub struct Uploaded {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Found {
+pub struct RecipientList {
     pub names: BTreeSet<String>,
     /// Sentences about the lines without a recipient.
     pub left_out: Vec<String>,
 }
 
-reads!(Uploaded, "uploaded", Found);
+reads!(Uploaded, "uploaded", RecipientList);
 
 impl Uploaded {
-    fn read(&self, file: &[u8], domain: &Domain) -> Result<Found, String> {
+    fn read(&self, file: &[u8], domain: &Domain) -> Result<RecipientList, String> {
         let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
-        Ok(Found {
+        Ok(RecipientList {
             left_out: found.left_out.sentences().collect(),
             names: limit_names(found.names, self.names_max)?,
         })
@@ -121,8 +121,8 @@ impl People {
     }
 }
 
-/// The entries of all pages of a source: 10,000 people with 1,600 octets each.
-pub const ENTRIES_OCTETS_MAX: usize = 16 << 20;
+/// The entries of all pages of a source: 10,000 people with 1,600 bytes each.
+pub const ENTRIES_BYTES_MAX: usize = 16 << 20;
 
 pub const TOO_MANY_ENTRIES: &str = "the source has too many people and groups";
 
@@ -167,7 +167,7 @@ impl DirectoryOfPeople {
 fn encoded(entries: &[people::Entry]) -> Result<String, String> {
     let text: Result<String, _> = entries.iter().map(serde_json::to_string).collect();
     match text.map_err(|why| why.to_string())? {
-        text if text.len() > ENTRIES_OCTETS_MAX => Err(TOO_MANY_ENTRIES.to_owned()),
+        text if text.len() > ENTRIES_BYTES_MAX => Err(TOO_MANY_ENTRIES.to_owned()),
         text => Ok(text),
     }
 }

@@ -10,7 +10,7 @@ use holdfast_message::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::Done;
+use crate::JobResult;
 use crate::pool::{MESSAGES, Pool};
 use crate::work::Work;
 
@@ -25,14 +25,14 @@ pub struct File {
     pub charset: String,
     pub method: String,
     pub id: String,
-    pub octets: usize,
+    pub bytes: usize,
     /// Whether the content has the signature of a picture. If so, `media_type` comes from that signature.
     pub is_picture: bool,
     pub is_message: bool,
 }
 
 impl File {
-    fn of(it: &holdfast_message::Attachment<'_>) -> Self {
+    fn from_attachment(it: &holdfast_message::Attachment<'_>) -> Self {
         let picture = it.picture_type();
         Self {
             name: it.name.clone(),
@@ -42,7 +42,7 @@ impl File {
             charset: it.charset.clone(),
             method: it.method.clone(),
             id: it.id.clone(),
-            octets: it.content.len(),
+            bytes: it.content.len(),
         }
     }
 }
@@ -74,9 +74,9 @@ impl<T: Take> Work for Read<T> {
         &MESSAGES
     }
 
-    fn work(self, input: &[u8]) -> Done<Self::Answer> {
+    fn work(self, input: &[u8]) -> JobResult<Self::Answer> {
         let mut output = Vec::new();
-        Done {
+        JobResult {
             answer: self.read(Cow::Borrowed(input), &mut output),
             output,
         }
@@ -84,9 +84,9 @@ impl<T: Take> Work for Read<T> {
 }
 
 impl<T: Take> Read<T> {
-    fn read(self, mut octets: Cow<'_, [u8]>, output: &mut Vec<u8>) -> Result<T::Taken, TooComplex> {
+    fn read(self, mut bytes: Cow<'_, [u8]>, output: &mut Vec<u8>) -> Result<T::Taken, TooComplex> {
         for index in self.inside {
-            let attached = Message::read(&octets)
+            let attached = Message::read(&bytes)
                 .map_err(|why| why.to_string())?
                 .attachments()
                 .into_iter()
@@ -94,9 +94,9 @@ impl<T: Take> Read<T> {
             let attached = attached
                 .filter(|it| it.is_message())
                 .ok_or("it has no such attached message")?;
-            octets = attached.content.into_owned().into();
+            bytes = attached.content.into_owned().into();
         }
-        let message = Message::read(&octets).map_err(|why| why.to_string())?;
+        let message = Message::read(&bytes).map_err(|why| why.to_string())?;
         Ok(self.what.take(&Decoded(&message), output))
     }
 }
@@ -108,7 +108,7 @@ pub struct Show {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Shown {
+pub struct MessageView {
     pub header: Header,
     pub text: String,
     pub has_html: bool,
@@ -121,19 +121,23 @@ pub struct Shown {
 }
 
 impl Take for Show {
-    type Taken = Shown;
+    type Taken = MessageView;
     const NAME: &'static str = "show";
 
-    fn take(self, Decoded(message): &Decoded<'_, '_>, output: &mut Vec<u8>) -> Shown {
+    fn take(self, Decoded(message): &Decoded<'_, '_>, output: &mut Vec<u8>) -> MessageView {
         let html = message.html();
         let text = message.text();
-        let shown = Shown {
+        let shown = MessageView {
             header: message.header().clone(),
             links: links(&text),
             text,
             has_html: html.is_some(),
             has_remote_pictures: html.as_ref().is_some_and(|it| it.has_remote_pictures),
-            attachments: message.attachments().iter().map(File::of).collect(),
+            attachments: message
+                .attachments()
+                .iter()
+                .map(File::from_attachment)
+                .collect(),
             invitation: message.invitation(),
             sealed: message.sealed(),
         };
@@ -170,7 +174,7 @@ impl Take for Attachment {
 
     fn take(self, Decoded(message): &Decoded<'_, '_>, output: &mut Vec<u8>) -> Option<File> {
         let attachment = message.attachments().into_iter().nth(self.0)?;
-        let file = File::of(&attachment);
+        let file = File::from_attachment(&attachment);
         *output = attachment.content.into_owned();
         Some(file)
     }
@@ -244,7 +248,7 @@ impl Take for Forward {
         Forwarded {
             html_as_text: html.as_ref().map(|_| message.text()).unwrap_or_default(),
             html,
-            files: all.into_iter().map(File::of).collect(),
+            files: all.into_iter().map(File::from_attachment).collect(),
         }
     }
 }
@@ -273,7 +277,11 @@ impl Take for Fill {
             form: answer(message, self.0),
             has_html: is_forward && message.html().is_some(),
             files: if is_forward {
-                message.attachments().iter().map(File::of).collect()
+                message
+                    .attachments()
+                    .iter()
+                    .map(File::from_attachment)
+                    .collect()
             } else {
                 Vec::new()
             },
@@ -314,9 +322,9 @@ impl Work for Compose {
         &MESSAGES
     }
 
-    fn work(self, input: &[u8]) -> Done<Self::Answer> {
+    fn work(self, input: &[u8]) -> JobResult<Self::Answer> {
         let mut output = Vec::new();
-        Done {
+        JobResult {
             answer: self.write(input, &mut output),
             output,
         }
@@ -332,7 +340,7 @@ impl Compose {
             blind: bcc.into_iter().map(|it| it.address).collect(),
         };
         let attachment = |file: File| holdfast_message::Attachment {
-            content: Cow::Borrowed(contents.split_off(..file.octets).unwrap_or_default()),
+            content: Cow::Borrowed(contents.split_off(..file.bytes).unwrap_or_default()),
             name: file.name,
             media_type: file.media_type,
             charset: file.charset,

@@ -1,6 +1,6 @@
 //! The node's handle of one decoder process, and the protocol on its pipes.
 //!
-//! A job is its name on a line, and a frame. The result is a frame. A frame is a [`Head`], JSON, and raw octets.
+//! A job is its name on a line, and a frame. The result is a frame. A frame is a [`Head`], JSON, and raw bytes.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -21,26 +21,26 @@ const JOB_TIME_MAX: Duration = Duration::from_secs(60);
 const END_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How much of a failed decoder's standard error is logged.
-const STDERR_OCTETS_MAX: u64 = 300;
+const STDERR_BYTES_MAX: u64 = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// The length of the JSON in octets. `data` is the length of the raw data after it.
+    /// The length of the JSON in bytes. `data` is the length of the raw data after it.
     pub(crate) text: u64,
     pub(crate) data: u64,
     /// The decoder's memory has grown too much, so the node ends the process after this result.
     pub(crate) is_last: bool,
 }
 
-pub(crate) type HeadOctets = [[u8; 8]; 3];
+pub(crate) type HeadBytes = [[u8; 8]; 3];
 
 impl Head {
-    pub(crate) fn to_octets(self) -> HeadOctets {
+    pub(crate) fn to_bytes(self) -> HeadBytes {
         [self.text, self.data, self.is_last.into()].map(u64::to_le_bytes)
     }
 
-    pub(crate) fn of(octets: HeadOctets) -> Self {
-        let [text, data, is_last] = octets.map(u64::from_le_bytes);
+    pub(crate) fn decode(bytes: HeadBytes) -> Self {
+        let [text, data, is_last] = bytes.map(u64::from_le_bytes);
         Self {
             text,
             data,
@@ -92,7 +92,7 @@ impl Process {
         let first = [
             name.as_bytes(),
             b"\n",
-            head.to_octets().as_flattened(),
+            head.to_bytes().as_flattened(),
             question,
         ]
         .concat();
@@ -101,15 +101,15 @@ impl Process {
             for piece in input {
                 self.to.write_all(piece).await?;
             }
-            let mut head = HeadOctets::default();
+            let mut head = HeadBytes::default();
             self.from.read_exact(head.as_flattened_mut()).await?;
-            Ok(Head::of(head))
+            Ok(Head::decode(head))
         };
         timeout(JOB_TIME_MAX, asking).await?
     }
 
     pub(crate) async fn result(&mut self, head: Head) -> io::Result<(Vec<u8>, Vec<u8>)> {
-        let [mut text, mut data] = [head.text, head.data].map(|octets| vec![0; octets as usize]);
+        let [mut text, mut data] = [head.text, head.data].map(|bytes| vec![0; bytes as usize]);
         timeout(JOB_TIME_MAX, self.from.read_exact(&mut text)).await??;
         timeout(JOB_TIME_MAX, self.from.read_exact(&mut data)).await??;
         Ok((text, data))
@@ -122,7 +122,7 @@ impl Process {
         };
         let mut words = Vec::new();
         if let Some(stderr) = self.child.stderr.take() {
-            let _partial = stderr.take(STDERR_OCTETS_MAX).read_to_end(&mut words).await;
+            let _partial = stderr.take(STDERR_BYTES_MAX).read_to_end(&mut words).await;
         }
         // A failed allocation aborts, and so does a stack overflow.
         let limits = [Signal::XCPU, Signal::ABORT, Signal::SEGV].map(Signal::as_raw);

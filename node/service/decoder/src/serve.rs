@@ -9,18 +9,18 @@ use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
 
-use crate::process::{Head, HeadOctets};
+use crate::process::{Head, HeadBytes};
 use crate::work::Work;
-use crate::{Done, lists, messages};
+use crate::{JobResult, lists, messages};
 
 /// The hidden subcommand that starts a decoder. It keeps the name from an earlier release.
 pub const ARGUMENT: &str = "worker";
 
 /// The memory that a decoder can write to. The largest message and the largest list fit.
-const MEMORY_OCTETS_MAX: u64 = 320 << 20;
+const MEMORY_BYTES_MAX: u64 = 320 << 20;
 
 /// A decoder that has grown by more is replaced. That frees its memory, and each job starts with enough of it.
-const GROWTH_OCTETS_MAX: u64 = 48 << 20;
+const GROWTH_BYTES_MAX: u64 = 48 << 20;
 
 /// The unit of processor time in `/proc` (proc_pid_stat(5)).
 const TICKS_PER_SECOND: u64 = 100;
@@ -41,7 +41,7 @@ fn serve_jobs() -> io::Result<()> {
     let _may_be_read_only = fs::write("/proc/self/oom_score_adj", "1000");
     // A core dump would contain a customer's mail.
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-    set_limit(Resource::Data, MEMORY_OCTETS_MAX)?;
+    set_limit(Resource::Data, MEMORY_BYTES_MAX)?;
     let (mut from, mut to) = (io::stdin().lock(), io::stdout().lock());
     let first_size = data_size()?;
     loop {
@@ -49,27 +49,26 @@ fn serve_jobs() -> io::Result<()> {
         if from.read_line(&mut name)? == 0 {
             return Ok(());
         }
-        let mut head = HeadOctets::default();
+        let mut head = HeadBytes::default();
         from.read_exact(head.as_flattened_mut())?;
-        let head = Head::of(head);
-        let [mut question, mut input] =
-            [head.text, head.data].map(|octets| vec![0; octets as usize]);
+        let head = Head::decode(head);
+        let [mut question, mut input] = [head.text, head.data].map(|bytes| vec![0; bytes as usize]);
         from.read_exact(&mut question)?;
         from.read_exact(&mut input)?;
-        let Done { answer, output } = run_named_job(name.trim_end(), &question, &input)?;
+        let JobResult { answer, output } = run_named_job(name.trim_end(), &question, &input)?;
         let head = Head {
             text: answer.len() as u64,
             data: output.len() as u64,
-            is_last: data_size()? > first_size + GROWTH_OCTETS_MAX,
+            is_last: data_size()? > first_size + GROWTH_BYTES_MAX,
         };
-        for part in [head.to_octets().as_flattened(), &answer, &output] {
+        for part in [head.to_bytes().as_flattened(), &answer, &output] {
             to.write_all(part)?;
         }
         to.flush()?;
     }
 }
 
-fn run_named_job(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
+fn run_named_job(name: &str, question: &[u8], input: &[u8]) -> io::Result<JobResult<Vec<u8>>> {
     macro_rules! jobs {
         ($($job:ty),*) => {
             match name {
@@ -97,13 +96,13 @@ fn run_named_job(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<V
     )
 }
 
-fn work<W: Work>(question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
+fn work<W: Work>(question: &[u8], input: &[u8]) -> io::Result<JobResult<Vec<u8>>> {
     set_limit(
         Resource::Cpu,
         (processor_time()? + W::pool().time_max).as_secs() + 1,
     )?;
-    let Done { answer, output } = serde_json::from_slice::<W>(question)?.work(input);
-    Ok(Done {
+    let JobResult { answer, output } = serde_json::from_slice::<W>(question)?.work(input);
+    Ok(JobResult {
         answer: serde_json::to_vec(&answer)?,
         output,
     })
@@ -116,7 +115,7 @@ fn set_limit(resource: Resource, most: u64) -> io::Result<()> {
     Ok(setrlimit(resource, Rlimit { current, maximum })?)
 }
 
-/// The size of the data segment in octets, which is what `RLIMIT_DATA` limits.
+/// The size of the data segment in bytes, which is what `RLIMIT_DATA` limits.
 fn data_size() -> io::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));

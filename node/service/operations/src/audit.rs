@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use crate::Error;
 use crate::domains::settings;
 
-/// The longest text that describes a command in the audit, in octets. The ledger refuses a command with a longer one
-/// (`TEXT_OCTETS_MAX` in `ledger/src/customers/audit/apply.rs`).
-const TEXT_OCTETS_MAX: usize = 1_000;
+/// The longest text that describes a command in the audit, in bytes. The ledger refuses a command with a longer one
+/// (`TEXT_BYTES_MAX` in `ledger/src/customers/audit/apply.rs`).
+const TEXT_BYTES_MAX: usize = 1_000;
 
 const ELLIPSIS: &str = " …";
 
@@ -131,8 +131,8 @@ impl Person {
 }
 
 fn truncated(mut says: String) -> String {
-    if says.len() > TEXT_OCTETS_MAX {
-        says.truncate(says.floor_char_boundary(TEXT_OCTETS_MAX - ELLIPSIS.len()));
+    if says.len() > TEXT_BYTES_MAX {
+        says.truncate(says.floor_char_boundary(TEXT_BYTES_MAX - ELLIPSIS.len()));
         says.push_str(ELLIPSIS);
     }
     says
@@ -225,11 +225,11 @@ mod tests {
     #[test]
     fn what_is_said_of_a_long_command_is_cut_between_two_characters() {
         assert_eq!(truncated("short".to_owned()), "short");
-        let whole = "x".repeat(TEXT_OCTETS_MAX);
+        let whole = "x".repeat(TEXT_BYTES_MAX);
         assert_eq!(truncated(whole.clone()), whole);
         for lead in ["", "a"] {
-            let cut = truncated(lead.to_owned() + &"ü".repeat(TEXT_OCTETS_MAX));
-            assert!(cut.len() <= TEXT_OCTETS_MAX && cut.len() > TEXT_OCTETS_MAX - 8);
+            let cut = truncated(lead.to_owned() + &"ü".repeat(TEXT_BYTES_MAX));
+            assert!(cut.len() <= TEXT_BYTES_MAX && cut.len() > TEXT_BYTES_MAX - 8);
             assert!(cut.ends_with("ü …"), "{cut}");
         }
     }
@@ -295,7 +295,7 @@ mod tests {
         else {
             panic!("the command has no person");
         };
-        assert!(says.len() <= TEXT_OCTETS_MAX && says.starts_with("asking for delivery: only ["));
+        assert!(says.len() <= TEXT_BYTES_MAX && says.starts_with("asking for delivery: only ["));
         assert_eq!(*given, command);
     }
 }

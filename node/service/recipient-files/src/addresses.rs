@@ -1,6 +1,6 @@
 //! Finds addresses in a text, whatever stands around them.
 
-use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 use holdfast_mail::{Address, Domain};
 
 use crate::left_out::Why;
@@ -22,7 +22,7 @@ pub(crate) enum Sighting {
 }
 
 /// All addresses in the text, in its order.
-pub(crate) fn of(text: &str, domain: &Domain) -> Vec<Sighting> {
+pub(crate) fn find(text: &str, domain: &Domain) -> Vec<Sighting> {
     // Undo the escapes of SQL, PHP and Perl.
     let text = text.replace("\\'", "'").replace("\\@", "@");
     let marks = text.match_indices('@');
@@ -86,7 +86,7 @@ fn around(before: &str, after: &str, domain: &Domain) -> Option<Sighting> {
 fn unescaped<'a>(outside: &str, local: &'a str) -> Option<&'a str> {
     let is_hex = |text: &str, digits| {
         text.get(..digits)
-            .is_some_and(|it| it.bytes().all(|octet| octet.is_ascii_hexdigit()))
+            .is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_hexdigit()))
     };
     let has_code = |mark: char, codes: &[&str]| {
         let mut behind = local.match_indices(mark).map(|(at, _)| &local[at + 1..]);
@@ -145,7 +145,7 @@ fn mailbox(local: &str, is_bold: bool, domain: &Domain) -> Option<Sighting> {
 /// Validates a local part, and converts it to lower case.
 pub(crate) fn valid(local: &str, domain: &Domain) -> Sighting {
     let address = Address::parse(&format!("{local}@{domain}"), true);
-    if address.is_ok() && local.len() <= LOCAL_PART_OCTETS_MAX {
+    if address.is_ok() && local.len() <= LOCAL_PART_BYTES_MAX {
         Sighting::Ours(local.to_lowercase())
     } else {
         Sighting::Odd(Why::Invalid)
@@ -157,7 +157,7 @@ fn quoted(text: &str) -> Option<String> {
     // In a table, a quote within a cell is written twice.
     let quote = if text.ends_with("\"\"") { "\"\"" } else { "\"" };
     let end = text.strip_suffix(quote)?;
-    let letters = end.char_indices().rev().take(LOCAL_PART_OCTETS_MAX);
+    let letters = end.char_indices().rev().take(LOCAL_PART_BYTES_MAX);
     let (at, _) = letters.into_iter().find(|(_, letter)| *letter == '"')?;
     let inside = &end[at + 1..];
     let outside = text[..at].trim_end_matches('"');

@@ -46,7 +46,7 @@ struct Line<'a> {
 }
 
 /// The names of aliases, by record; `None`: the file is no aliases file.
-pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
+pub(crate) fn read(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
     let mut lines: Vec<Line<'_>> = Vec::new();
     for (at, record) in records.iter().enumerate() {
         if !record.is_comment {

@@ -52,7 +52,7 @@ impl Survey {
             if text.contains('@')
                 && !self.with_addresses.contains(title)
                 && !is_of_domain(title)
-                && !addresses::of(text, domain).is_empty()
+                && !addresses::find(text, domain).is_empty()
             {
                 self.with_addresses.insert(title.clone());
             }
@@ -136,7 +136,7 @@ impl Columns {
             let cells = row.iter().filter(|cell| {
                 cell.text.contains('@') && !self.domains.contains(&cell.title) && is_wanted(cell)
             });
-            Vec::from_iter(cells.flat_map(|it| addresses::of(&it.text, domain)))
+            Vec::from_iter(cells.flat_map(|it| addresses::find(&it.text, domain)))
         };
         let has_ours = |seen: &[Sighting]| seen.iter().any(|it| matches!(it, Sighting::Ours(_)));
         let all = sightings(&|_| true);

@@ -14,7 +14,7 @@ pub struct Difference {
 impl Difference {
     /// `clear`: of the old list, only what is in `add` stays. What is to be added is never removed.
     #[must_use]
-    pub fn of(
+    pub fn between(
         listed: &BTreeSet<String>,
         add: &BTreeSet<String>,
         remove: &BTreeSet<String>,
@@ -50,7 +50,8 @@ mod tests {
             ("zoe", "ann zoe nobody", false, "zoe", "ann", 1),
             ("ann bob", "ann", true, "", "", 2),
         ] {
-            let difference = Difference::of(&names("ann bob"), &names(add), &names(remove), clear);
+            let difference =
+                Difference::between(&names("ann bob"), &names(add), &names(remove), clear);
             let reported = (difference.added.join(" "), difference.removed.join(" "));
             assert_eq!(reported, (added.to_owned(), removed.to_owned()));
             assert_eq!(difference.kept, kept);

@@ -17,8 +17,8 @@ pub const MALFORMED: &str = "the server's answer is not LDAP";
 /// The control for results in pages (RFC 2696).
 pub const PAGED_RESULTS: &[u8] = b"1.2.840.113556.1.4.319";
 
-/// Octets of a message. An entry with 10,000 addresses fits.
-const MESSAGE_OCTETS_MAX: usize = 1 << 20;
+/// Bytes of a message. An entry with 10,000 addresses fits.
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Characters of a server's diagnostic message in an error.
 const TEXT_CHARS_MAX: usize = 200;
@@ -41,16 +41,16 @@ pub struct Batch {
     pub elsewhere: Option<String>,
 }
 
-/// How many more length octets follow the first two octets of a message. `None`: the message is no BER sequence.
+/// How many more length bytes follow the first two bytes of a message. `None`: the message is no BER sequence.
 #[must_use]
 pub fn rest_of_head(first: [u8; 2]) -> Option<usize> {
     (first[0] == SEQUENCE).then_some(first[1].saturating_sub(0x80).into())
 }
 
-/// The length of a message's content, from its tag and length octets.
+/// The length of a message's content, from its tag and length bytes.
 pub fn content_length(head: &[u8]) -> Result<usize, &'static str> {
     match head.get(1..).and_then(length) {
-        Some((length @ ..=MESSAGE_OCTETS_MAX, _)) => Ok(length),
+        Some((length @ ..=MESSAGE_BYTES_MAX, _)) => Ok(length),
         Some(_) => Err("an entry of the directory is larger than 1 MiB"),
         None => Err(MALFORMED),
     }
@@ -78,7 +78,7 @@ pub fn read(messages: &[u8], domain: &Domain, what: &str) -> Result<Batch, Strin
 
 /// Like [`read`], for a search for people. The batch has no names.
 pub fn read_people(messages: &[u8], what: &str) -> Result<(Batch, Vec<Entry>), String> {
-    let text = |octets: &[u8]| clean(&String::from_utf8_lossy(octets));
+    let text = |bytes: &[u8]| clean(&String::from_utf8_lossy(bytes));
     let mut entries = Vec::new();
     let batch = each_entry(messages, what, |entry| {
         let dn = parts(entry)?.first().ok_or(MALFORMED)?.1;
@@ -158,17 +158,17 @@ enum Reply<'a> {
     Entry(&'a [u8]),
     /// The first of the URLs, which all lead to the same entries.
     Reference(&'a [u8]),
-    Done(Done<'a>),
+    Done(LdapResult<'a>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Done<'a> {
+struct LdapResult<'a> {
     code: u64,
     text: &'a [u8],
     cookie: &'a [u8],
 }
 
-impl<'a> Done<'a> {
+impl<'a> LdapResult<'a> {
     /// The cookie for the next page. Empty: there is none.
     fn success(self, what: &str) -> Result<&'a [u8], String> {
         let meaning = match self.code {
@@ -207,7 +207,7 @@ impl<'a> Reply<'a> {
                     _ => &[],
                 };
                 let code = number(code).ok_or(MALFORMED)?;
-                Ok(Self::Done(Done { code, text, cookie }))
+                Ok(Self::Done(LdapResult { code, text, cookie }))
             }
             _ => Err(MALFORMED),
         }
@@ -263,20 +263,20 @@ fn cookie(controls: &[u8]) -> Result<&[u8], &'static str> {
 }
 
 /// The tag and the content of each element, one level deep.
-fn parts(mut octets: &[u8]) -> Result<Vec<(u8, &[u8])>, &'static str> {
+fn parts(mut bytes: &[u8]) -> Result<Vec<(u8, &[u8])>, &'static str> {
     let mut parts = Vec::new();
-    while let Some((tag, rest)) = octets.split_first() {
+    while let Some((tag, rest)) = bytes.split_first() {
         let split = length(rest).and_then(|(length, rest)| rest.split_at_checked(length));
         let (content, rest) = split.ok_or(MALFORMED)?;
         parts.push((*tag, content));
-        octets = rest;
+        bytes = rest;
     }
     Ok(parts)
 }
 
-/// Parses a BER length, and returns it with the remaining octets. LDAP allows only the definite form.
-fn length(octets: &[u8]) -> Option<(usize, &[u8])> {
-    let (first, rest) = octets.split_first()?;
+/// Parses a BER length, and returns it with the remaining bytes. LDAP allows only the definite form.
+fn length(bytes: &[u8]) -> Option<(usize, &[u8])> {
+    let (first, rest) = bytes.split_first()?;
     let Some(digits) = first.checked_sub(0x80) else {
         return Some((usize::from(*first), rest));
     };
@@ -320,7 +320,7 @@ mod tests {
         }
     }
 
-    /// With a length of four octets, as Active Directory writes it.
+    /// With a length of four bytes, as Active Directory writes it.
     fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
         let content = parts.concat();
         [

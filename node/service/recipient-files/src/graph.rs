@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::people::Entry;
 use crate::{EVERYONE, recipient};
 
-const ID_OCTETS_MAX: usize = 64;
-const LINK_OCTETS_MAX: usize = 16 << 10;
+const ID_BYTES_MAX: usize = 64;
+const LINK_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Collection {
@@ -91,7 +91,7 @@ impl Page {
         domain: &Domain,
     ) -> Result<(Self, Vec<Entry>), NoPage> {
         let Answer { value, next } = serde_json::from_slice(body).map_err(|_| NoPage::OtherForm)?;
-        let is_link_too_long = next.as_ref().is_some_and(|it| it.len() > LINK_OCTETS_MAX);
+        let is_link_too_long = next.as_ref().is_some_and(|it| it.len() > LINK_BYTES_MAX);
         if is_link_too_long || !value.iter().all(Object::has_valid_id) {
             return Err(NoPage::OtherForm);
         }
@@ -132,7 +132,7 @@ impl Page {
 impl Object {
     /// An ID becomes a part of a URL, and must not look like an address.
     fn has_valid_id(&self) -> bool {
-        (1..=ID_OCTETS_MAX).contains(&self.id.len())
+        (1..=ID_BYTES_MAX).contains(&self.id.len())
             && self
                 .id
                 .bytes()

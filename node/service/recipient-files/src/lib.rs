@@ -49,12 +49,12 @@ pub use text::{clean, is_invisible};
 /// The catch-all: on a list of recipients, it matches every name.
 pub const EVERYONE: &str = "*";
 
-/// Octets of a file: 100,000 recipients with 300 octets about each, more than exports have.
-pub const FILE_OCTETS_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of a file: 100,000 recipients with 300 bytes about each, more than exports have.
+pub const FILE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The recipients that a file has for a domain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct RecipientFile {
     /// Local parts in lower case, or [`EVERYONE`]; at least one.
     pub names: BTreeSet<String>,
     pub left_out: LeftOut,
@@ -65,12 +65,12 @@ pub struct Found {
 pub enum Unusable {
     #[error(
         "the file is larger than {} MiB; save only the column of addresses",
-        FILE_OCTETS_MAX / 1024 / 1024
+        FILE_BYTES_MAX / 1024 / 1024
     )]
     TooLarge,
     #[error(
         "the workbook is larger than {} MiB once it is unpacked; save only the column of addresses",
-        workbook::UNPACKED_OCTETS_MAX / 1024 / 1024
+        workbook::UNPACKED_BYTES_MAX / 1024 / 1024
     )]
     TooLargeUnpacked,
     #[error(
@@ -132,7 +132,7 @@ fn left_out_text(left_out: &LeftOut) -> String {
 /// # Errors
 /// The file is no text, too large, or empty.
 pub fn decoded(file: &[u8]) -> Result<String, Unusable> {
-    if file.len() > FILE_OCTETS_MAX {
+    if file.len() > FILE_BYTES_MAX {
         return Err(Unusable::TooLarge);
     }
     if let Some(kind) = text::other_format(file) {
@@ -164,9 +164,9 @@ pub fn texts(file: &[u8]) -> Result<Vec<String>, Unusable> {
 /// # Errors
 /// The file is neither text nor a workbook, too large, lacks addresses, or has none: a list is never replaced by
 /// nothing.
-pub fn read(file: &[u8], domain: &Domain) -> Result<Found, Unusable> {
+pub fn read(file: &[u8], domain: &Domain) -> Result<RecipientFile, Unusable> {
     let domain = domain.own_name();
-    let mut found = Found::default();
+    let mut found = RecipientFile::default();
     for text in texts(file)? {
         let cleaned = clean(&text);
         match json::Document::read(&text, &cleaned)? {
@@ -190,31 +190,31 @@ pub fn read(file: &[u8], domain: &Domain) -> Result<Found, Unusable> {
 }
 
 /// Reads a text in any format but JSON.
-fn read_lines(text: &str, domain: &Domain, found: &mut Found) -> Result<(), Unusable> {
+fn read_lines(text: &str, domain: &Domain, found: &mut RecipientFile) -> Result<(), Unusable> {
     if let Some(entries) = ldif::entries(text) {
         recipients(&entries?, Bare::new(), domain, found);
         return Ok(());
     }
-    let mut records = records::of(text)?;
+    let mut records = records::parse(text)?;
     powershell::check(&records)?;
     let (accounts, bare) = accounts::take(&mut records, domain);
     recipients(&accounts, bare, domain, found);
     table::hide_passwords(&mut records);
-    let bare = aliases::of(&records, domain)
-        .or_else(|| table::of(&records, domain))
-        .unwrap_or_else(|| names::of(&records, domain));
+    let bare = aliases::read(&records, domain)
+        .or_else(|| table::read(&records, domain))
+        .unwrap_or_else(|| names::read(&records, domain));
     recipients(&records, bare, domain, found);
     Ok(())
 }
 
 /// Adds the addresses in `records` to `found`, and the names without a domain that `bare` has for these records.
-fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain, found: &mut Found) {
-    let Found { names, left_out } = found;
+fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain, found: &mut RecipientFile) {
+    let RecipientFile { names, left_out } = found;
     let mut bare = bare.into_iter().peekable();
     for (at, record) in records.iter().enumerate() {
         // Skip the names of earlier records that were left out as a whole.
         while bare.next_if(|(of, _)| *of < at).is_some() {}
-        let found = addresses::of(&record.text, domain);
+        let found = addresses::find(&record.text, domain);
         let has_ours = found.iter().any(|found| matches!(found, Sighting::Ours(_)));
         if has_ours && (record.is_comment || addresses::is_refused(&record.text)) {
             let why = if record.is_comment {

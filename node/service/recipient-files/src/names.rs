@@ -23,7 +23,7 @@ pub(crate) type Bare = Vec<(usize, Named)>;
 const ADDRESSES_BELOW_TITLE: usize = 3;
 
 /// A longer text is no title. Each word of a title is compared with all the words below.
-const TITLE_OCTETS_MAX: usize = 256;
+const TITLE_BYTES_MAX: usize = 256;
 
 /// Mailboxes that domains have for services (RFC 2142). Above addresses, such a word is a name.
 const SERVICES: &str = "abuse ftp hostmaster info marketing news noc postmaster root sales security support usenet \
@@ -70,7 +70,7 @@ enum Shape<'a> {
 }
 
 /// Finds the names in a list that has one name or address on each line. Other lines may precede the list's title.
-pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Bare {
+pub(crate) fn read(records: &[Record<'_>], domain: &Domain) -> Bare {
     let lines = records
         .iter()
         .enumerate()
@@ -165,7 +165,7 @@ fn is_host(word: &str, domain: &Domain) -> bool {
 
 /// Whether a text is the title of a column. Some words count as titles only above addresses.
 pub(crate) fn is_title(text: &str, above_addresses: bool) -> bool {
-    if text.len() > TITLE_OCTETS_MAX {
+    if text.len() > TITLE_BYTES_MAX {
         return false;
     }
     let mut words = text.split(|letter: char| !letter.is_alphanumeric());

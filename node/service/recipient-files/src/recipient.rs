@@ -1,6 +1,6 @@
 //! Parses one entry of a list of recipients, as a person types it or a program sends it.
 
-use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 use holdfast_mail::{Address, Domain};
 
 use crate::{EVERYONE, is_invisible};
@@ -26,7 +26,7 @@ pub fn recipient(text: &str, domain: &Domain) -> Result<String, NotARecipient> {
         .ok()
         .filter(|address| address.domain() == Some(&domain.own_name()))
         // The ledger would refuse the whole change for one longer name.
-        .filter(|address| address.local().len() <= LOCAL_PART_OCTETS_MAX)
+        .filter(|address| address.local().len() <= LOCAL_PART_BYTES_MAX)
         .filter(|address| !address.local().contains(is_invisible))
         .map(|address| address.local().to_owned())
         .ok_or_else(|| NotARecipient {

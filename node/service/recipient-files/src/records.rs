@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::Unusable;
 
 /// Lines of a file that are not empty: five times as many as a domain may have recipients. Each costs some
-/// hundred octets of memory, however short it is.
+/// hundred bytes of memory, however short it is.
 pub(crate) const RECORDS_MAX: usize = 500_000;
 
 /// The most continuation lines of a quoted cell. A quote that is not closed within them is an ordinary character.
@@ -42,7 +42,7 @@ pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> + Clone {
 }
 
 /// Splits a text into records. Skips empty lines, Markdown fences and Excel's `sep=` line.
-pub(crate) fn of(text: &str) -> Result<Vec<Record<'_>>, Unusable> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Record<'_>>, Unusable> {
     let has_semicolons = lines(text).any(|line| !line.starts_with(';') && line.contains(';'));
     let mut records: Vec<Record<'_>> = Vec::new();
     let mut lines = (1..).zip(lines(text));
@@ -81,7 +81,7 @@ pub(crate) fn of(text: &str) -> Result<Vec<Record<'_>>, Unusable> {
 
 /// The number of following lines in which a quoted cell of this line continues.
 fn continuation_lines<'a>(line: &str, mut behind: impl Iterator<Item = &'a str>) -> usize {
-    let is_odd = |line: &str| line.bytes().filter(|octet| *octet == b'"').count() % 2 == 1;
+    let is_odd = |line: &str| line.bytes().filter(|byte| *byte == b'"').count() % 2 == 1;
     if !is_odd(line) {
         return 0;
     }

@@ -75,7 +75,7 @@ impl Titles {
 }
 
 /// The names in a table, by record; `None`: the file is no such table.
-pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
+pub(crate) fn read(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
     let titles = Titles::find(records, columns::is_known)?;
     let of_domain = titles.columns(columns::is_of_domain).first().copied();
     let rows = records.iter().enumerate().skip(titles.at + 1);

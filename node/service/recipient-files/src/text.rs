@@ -43,7 +43,7 @@ pub(crate) fn decode(file: &[u8]) -> Cow<'_, str> {
         Ok(text) => Cow::Borrowed(text),
         // Decode each line by itself, because some files are concatenated from files in different encodings.
         Err(_) => {
-            let lines = file.split_inclusive(|octet| matches!(octet, b'\n' | b'\r'));
+            let lines = file.split_inclusive(|byte| matches!(byte, b'\n' | b'\r'));
             let read = |line| match str::from_utf8(line) {
                 Ok(line) => Cow::Borrowed(line),
                 Err(_) => WINDOWS_1252.decode_without_bom_handling(line).0,
@@ -53,7 +53,7 @@ pub(crate) fn decode(file: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Guesses the encoding of a file without a byte order mark. In UTF-16, each Latin letter has a zero octet on the same
+/// Guesses the encoding of a file without a byte order mark. In UTF-16, each Latin letter has a zero byte on the same
 /// side.
 fn guess_encoding(file: &[u8]) -> &'static Encoding {
     let sample = &file[..file.len().min(4096)];
@@ -77,7 +77,7 @@ fn guess_encoding(file: &[u8]) -> &'static Encoding {
 /// Removes invisible characters, and normalizes the others (NFC, and ASCII for its look-alikes).
 #[must_use]
 pub fn clean(text: &str) -> String {
-    let is_plain = |octet: u8| matches!(octet, b'\t' | b'\n' | b'\r' | b' '..=b'~');
+    let is_plain = |byte: u8| matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~');
     if text.bytes().all(is_plain) {
         return text.to_owned();
     }

@@ -7,10 +7,10 @@ use quick_xml::events::Event;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
-use crate::{FILE_OCTETS_MAX, Unusable};
+use crate::{FILE_BYTES_MAX, Unusable};
 
-/// Octets of a workbook's parts once they are unpacked, without its pictures and styles.
-pub(crate) const UNPACKED_OCTETS_MAX: u64 = 64 * 1024 * 1024;
+/// Bytes of a workbook's parts once they are unpacked, without its pictures and styles.
+pub(crate) const UNPACKED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// Sheets of a workbook. All of them may name the same large part.
 pub(crate) const SHEETS_MAX: usize = 20;
@@ -27,14 +27,14 @@ const NAMES_MAX: usize = 200_000;
 /// Elements that are open at a time.
 const DEPTH_MAX: usize = 256;
 
-/// Octets of the attributes of a sheet or a link. calamine copies the target of a link for each sheet.
-const LINK_OCTETS_MAX: usize = 64 * 1024;
+/// Bytes of the attributes of a sheet or a link. calamine copies the target of a link for each sheet.
+const LINK_BYTES_MAX: usize = 64 * 1024;
 
-/// Octets of the attributes of a cell. calamine reads the number of its style again for each value in the cell.
-const CELL_ATTRIBUTES_OCTETS_MAX: usize = 256;
+/// Bytes of the attributes of a cell. calamine reads the number of its style again for each value in the cell.
+const CELL_ATTRIBUTES_BYTES_MAX: usize = 256;
 
-/// Octets of the text of a cell. Excel allows 32,767 characters.
-const CELL_OCTETS_MAX: usize = 1024 * 1024;
+/// Bytes of the text of a cell. Excel allows 32,767 characters.
+const CELL_BYTES_MAX: usize = 1024 * 1024;
 
 /// An archive that is something else, or damaged.
 const NO_WORKBOOK: Unusable = Unusable::NotText("an archive, or a damaged workbook");
@@ -47,7 +47,7 @@ pub(crate) fn is_one(file: &[u8]) -> bool {
 
 /// The sheets that are not empty. Each is CSV, with line numbers equal to row numbers.
 pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
-    if file.len() > FILE_OCTETS_MAX {
+    if file.len() > FILE_BYTES_MAX {
         return Err(Unusable::TooLarge);
     }
     // An OpenDocument archive begins with its media type, uncompressed.
@@ -62,7 +62,7 @@ pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
     if names.is_empty() {
         return Err(NO_WORKBOOK);
     }
-    let mut left = FILE_OCTETS_MAX;
+    let mut left = FILE_BYTES_MAX;
     let mut sheets = Vec::new();
     for name in names {
         let text = sheet(&mut workbook, &name, left)?;
@@ -87,7 +87,7 @@ fn unpacked(file: &[u8]) -> Result<Cursor<Vec<u8>>, Unusable> {
     }
     let mut copy = ZipWriter::new(Cursor::new(Vec::new()));
     let stored = SimpleFileOptions::default().compression_method(CompressionMethod::Stored);
-    let mut left = UNPACKED_OCTETS_MAX;
+    let mut left = UNPACKED_BYTES_MAX;
     for at in 0..archive.len() {
         let part = archive.by_index(at).map_err(|_| NO_WORKBOOK)?;
         let name = String::from_utf8_lossy(part.name_raw()).into_owned();
@@ -96,8 +96,8 @@ fn unpacked(file: &[u8]) -> Result<Cursor<Vec<u8>>, Unusable> {
         }
         let mut xml = Vec::new();
         let read = part.take(left + 1).read_to_end(&mut xml);
-        let octets = read.map_err(|_| NO_WORKBOOK)? as u64;
-        left = left.checked_sub(octets).ok_or(Unusable::TooLargeUnpacked)?;
+        let bytes = read.map_err(|_| NO_WORKBOOK)? as u64;
+        left = left.checked_sub(bytes).ok_or(Unusable::TooLargeUnpacked)?;
         if is_within_limits(&xml)? {
             copy.start_file(name, stored).map_err(|_| NO_WORKBOOK)?;
             copy.write_all(&xml).map_err(|_| NO_WORKBOOK)?;
@@ -137,12 +137,12 @@ fn is_within_limits(xml: &[u8]) -> Result<bool, Unusable> {
         if sheets > SHEETS_MAX {
             return Err(Unusable::TooManySheets);
         }
-        let octets_max = match name {
-            "sheet" | "Relationship" => LINK_OCTETS_MAX,
-            "c" => CELL_ATTRIBUTES_OCTETS_MAX,
+        let bytes_max = match name {
+            "sheet" | "Relationship" => LINK_BYTES_MAX,
+            "c" => CELL_ATTRIBUTES_BYTES_MAX,
             _ => usize::MAX,
         };
-        let is_long = element.attributes_raw().len() > octets_max;
+        let is_long = element.attributes_raw().len() > bytes_max;
         if is_long || texts > SHARED_TEXTS_MAX || names > NAMES_MAX || depth > DEPTH_MAX {
             return Ok(false);
         }
@@ -150,7 +150,7 @@ fn is_within_limits(xml: &[u8]) -> Result<bool, Unusable> {
 }
 
 /// Writes a sheet as CSV. It is read cell by cell, because a whole range takes memory for every empty cell.
-fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<String, Unusable> {
+fn sheet(workbook: &mut Workbook, name: &str, bytes_max: usize) -> Result<String, Unusable> {
     let mut cells = match workbook.worksheet_cells_reader(name) {
         Ok(cells) => cells,
         // The sheet is a chart.
@@ -175,7 +175,7 @@ fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<Strin
         text.extend((0..commas).map(|_| ','));
         text.push_str(&value);
         last = (row, column);
-        if text.len() > octets_max {
+        if text.len() > bytes_max {
             return Err(Unusable::TooLarge);
         }
     }
@@ -185,7 +185,7 @@ fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<Strin
 /// A cell as a CSV field on one line, quoted if necessary.
 fn as_text(value: &DataRef<'_>) -> Result<String, Unusable> {
     let text = Data::from(value.clone()).to_string();
-    if text.len() > CELL_OCTETS_MAX {
+    if text.len() > CELL_BYTES_MAX {
         return Err(NO_WORKBOOK);
     }
     let text = text.replace(['\r', '\n', '\t'], " ");

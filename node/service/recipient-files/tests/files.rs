@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_fuzz::Random;
 use holdfast_mail::Domain;
-use holdfast_recipient_files::{FILE_OCTETS_MAX, Found, Unusable, people, read};
+use holdfast_recipient_files::{FILE_BYTES_MAX, RecipientFile, Unusable, people, read};
 
 fn domain() -> Domain {
     Domain::parse("shop.example").unwrap()
@@ -26,7 +26,7 @@ const LINE_ENDS: [&str; 3] = ["\n", "\r\n", "\r"];
 
 /// The text as a file; `None`: the encoding lacks a letter.
 fn saved(text: &str, encoding: &str) -> Option<Vec<u8>> {
-    let wide = |octets: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(octets).collect();
+    let wide = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
     let marked = |mark: &[u8], text: Vec<u8>| [mark, &text].concat();
     Some(match encoding {
         "UTF-8" => text.as_bytes().to_vec(),
@@ -58,7 +58,7 @@ fn letters(text: &str) -> String {
 }
 
 /// What was read, as the examples say it.
-fn rendered(read: &Result<Found, Unusable>) -> String {
+fn rendered(read: &Result<RecipientFile, Unusable>) -> String {
     let found = match read {
         Ok(found) => found,
         Err(why) => return format!("refuses {why}\n"),
@@ -304,7 +304,7 @@ fn damaged_files_are_read_or_refused_and_what_is_taken_can_be_listed() {
 
 #[test]
 fn what_is_no_text_or_too_large_is_refused_at_once() {
-    let too_large = vec![b'a'; FILE_OCTETS_MAX + 1];
+    let too_large = vec![b'a'; FILE_BYTES_MAX + 1];
     for (file, why) in [
         (&too_large[..], "the file is larger than 32 MiB"),
         (

@@ -4,7 +4,7 @@ use std::io::{Cursor, Write};
 
 use holdfast_fuzz::Random;
 use holdfast_mail::Domain;
-use holdfast_recipient_files::{Found, Unusable, Why, read, texts};
+use holdfast_recipient_files::{RecipientFile, Unusable, Why, read, texts};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
@@ -46,9 +46,9 @@ fn packed(parts: &[(String, impl AsRef<[u8]>)]) -> Vec<u8> {
     let options = SimpleFileOptions::default()
         .compression_method(CompressionMethod::Deflated)
         .compression_level(Some(1));
-    for (name, octets) in parts {
+    for (name, bytes) in parts {
         archive.start_file(name, options).unwrap();
-        archive.write_all(octets.as_ref()).unwrap();
+        archive.write_all(bytes.as_ref()).unwrap();
     }
     archive.finish().unwrap().into_inner()
 }
@@ -66,7 +66,7 @@ fn cells(cells: &str) -> String {
     cells.collect()
 }
 
-fn found(file: &[u8]) -> Result<Found, Unusable> {
+fn found(file: &[u8]) -> Result<RecipientFile, Unusable> {
     read(file, &Domain::parse("shop.example").unwrap())
 }
 
@@ -218,12 +218,12 @@ fn damaged_workbooks_are_read_or_refused() {
         let _any = found(&random.mutated(&whole, &[], &words));
         let damaged = random.below(parts.len());
         let parts = parts.iter().enumerate().map(|(at, (name, text))| {
-            let octets = if at == damaged {
+            let bytes = if at == damaged {
                 random.mutated(text.as_bytes(), &[], &words)
             } else {
                 text.clone().into_bytes()
             };
-            (name.clone(), octets)
+            (name.clone(), bytes)
         });
         let _any = found(&packed(&Vec::from_iter(parts)));
     }

@@ -12,7 +12,7 @@ use holdfast_operations::domains::summary::{Stage, Summary};
 
 /// The domain's settings and state. For a retired domain (its cancellation has ended), the error explains that.
 pub async fn summary(cluster: &Cluster, name: &str) -> Result<Summary, Error> {
-    let summary = Summary::of(cluster, name).await;
+    let summary = Summary::load(cluster, name).await;
     summary.map_err(|error| retired::explain(cluster, name, error))
 }
 

@@ -20,7 +20,10 @@ pub fn list(cluster: &Cluster) -> Result<DrillList, Error> {
     let all = drills(&view)?;
     let schedules = schedules(&view)?.into_iter();
     Ok(DrillList {
-        drills: all.into_iter().map(|drill| of(cluster, drill)).collect(),
+        drills: all
+            .into_iter()
+            .map(|drill| report(cluster, drill))
+            .collect(),
         schedules: schedules
             .map(|(name, schedule)| of_schedule(name, schedule))
             .collect(),
@@ -31,7 +34,7 @@ pub fn find(cluster: &Cluster, id: MessageId) -> Result<Drill, Error> {
     let all = drills(&cluster.view())?;
     let found = all.into_iter().find(|drill| drill.id == id);
     let found = found.ok_or_else(|| Error::not_found("the drill is not known any more"))?;
-    Ok(of(cluster, found))
+    Ok(report(cluster, found))
 }
 
 /// A drill that has not begun.
@@ -51,7 +54,7 @@ pub fn planned(cluster: &Cluster, plan: &DrillPlan) -> Drill {
 }
 
 #[must_use]
-pub fn of(cluster: &Cluster, drill: stored::Drill) -> Drill {
+pub fn report(cluster: &Cluster, drill: stored::Drill) -> Drill {
     let under_way = drill.is_under_way(cluster.ledger_now());
     let mut events = drill.events;
     // The events come from several nodes and may arrive in another order.
@@ -72,7 +75,7 @@ pub(super) fn last_of_each(cluster: &Cluster) -> Result<Vec<Drill>, Error> {
     let mut seen = HashSet::new();
     let newest = all.into_iter().rev();
     let last = newest.filter(|drill| seen.insert((drill.plan.kind, drill.plan.region.clone())));
-    Ok(last.map(|drill| of(cluster, drill)).collect())
+    Ok(last.map(|drill| report(cluster, drill)).collect())
 }
 
 fn of_schedule(name: String, schedule: stored::DrillSchedule) -> DrillSchedule {

@@ -84,7 +84,7 @@ fn spare(status: &report::StatusReply) -> Finding {
     if cluster::outage(status).is_some() {
         return Spare.fault("", "the cluster accepts no mail now", SEE_WHY);
     }
-    let by_quorum = Tolerance::of(&status.nodes, None);
+    let by_quorum = Tolerance::judge(&status.nodes, None);
     if status.nodes_may_fail < by_quorum.nodes {
         return Spare.fault("", "some mail has too few good copies", SEE_WHY);
     }

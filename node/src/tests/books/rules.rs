@@ -64,7 +64,7 @@ impl Books {
         }
         let tally = mail_search::tally(&view, &domain()).unwrap();
         for state in State::OPEN.into_iter().chain(State::FINISHED) {
-            let counted = tally.of(state);
+            let counted = tally.in_state(state);
             let listed = listed(&view, state).0;
             self.expect(counted == listed, || {
                 format!("{counted} messages count as {state:?}, and the list has {listed}")
@@ -155,7 +155,7 @@ impl Books {
             }
         }
         self.broken.extend(broken);
-        let this = Month::of(query::now(view).unwrap());
+        let this = Month::containing(query::now(view).unwrap());
         let months = (0..USAGE_MONTHS)
             .flat_map(|back| query::usage(view, &domain(), this.back(back)).unwrap());
         let (ended, reopened) = months.fold((0, 0), |(ended, reopened), usage| {

@@ -23,16 +23,16 @@ use holdfast_smtp::seven_bit::SevenBit;
 use crate::smtp::server::Server;
 use crate::{Random, play};
 
-const LONG_OCTETS: usize = 128 << 10;
+const LONG_BYTES: usize = 128 << 10;
 
 /// The size of one read from a connection.
-const PIECE_OCTETS: usize = 16 << 10;
+const PIECE_BYTES: usize = 16 << 10;
 
 /// What a parser may take for tables and buffers, whatever its input.
-const FIXED_OCTETS: u64 = 1 << 20;
+const FIXED_BYTES: u64 = 1 << 20;
 
 /// With the fuzzer's counters, on a slow machine.
-const TIME_PER_OCTET: Duration = Duration::from_micros(30);
+const TIME_PER_BYTE: Duration = Duration::from_micros(30);
 
 /// A shorter time says nothing about growth.
 const NOISE: Duration = Duration::from_millis(100);
@@ -42,7 +42,7 @@ const NOISE: Duration = Duration::from_millis(100);
 pub struct Parsers {
     pub name: &'static str,
     pub read: fn(&[u8]),
-    /// Octets of memory for each octet of input.
+    /// Bytes of memory for each byte of input.
     pub memory: u64,
     pub words: &'static [&'static [u8]],
 }
@@ -92,9 +92,9 @@ impl Parsers {
     /// # Panics
     /// The text of the recipe takes too much.
     pub fn check_memory(&self, recipe: &[u8], peak: Peak) {
-        let text = grown(recipe, LONG_OCTETS);
+        let text = grown(recipe, LONG_BYTES);
         let taken = peak(&|| (self.read)(&text));
-        let most = FIXED_OCTETS + self.memory * text.len() as u64;
+        let most = FIXED_BYTES + self.memory * text.len() as u64;
         assert!(
             taken <= most,
             "{}: {taken} octets for {} of {}",
@@ -105,14 +105,14 @@ impl Parsers {
     }
 
     /// # Panics
-    /// The text takes too long, or more than twice as long for each octet as a quarter of it.
+    /// The text takes too long, or more than twice as long for each byte as a quarter of it.
     pub fn check_time(&self, recipe: &[u8], stopwatch: Stopwatch) {
-        let [short, long] = [LONG_OCTETS / 4, LONG_OCTETS].map(|octets| grown(recipe, octets));
+        let [short, long] = [LONG_BYTES / 4, LONG_BYTES].map(|bytes| grown(recipe, bytes));
         let time = |text: &[u8]| stopwatch(&|| (self.read)(text));
         let is_linear = |_| {
             let taken = time(&long);
             taken <= NOISE
-                || taken <= 8 * time(&short) && taken <= TIME_PER_OCTET * long.len() as u32
+                || taken <= 8 * time(&short) && taken <= TIME_PER_BYTE * long.len() as u32
         };
         // Another process can only make a run slower.
         assert!(
@@ -140,9 +140,9 @@ impl Parsers {
     }
 }
 
-fn grown(recipe: &[u8], octets: usize) -> Vec<u8> {
-    let pieces = Vec::from_iter(recipe.split(|octet| *octet == b'~'));
-    let share = octets / (pieces.len() / 2).max(1);
+fn grown(recipe: &[u8], bytes: usize) -> Vec<u8> {
+    let pieces = Vec::from_iter(recipe.split(|byte| *byte == b'~'));
+    let share = bytes / (pieces.len() / 2).max(1);
     let times = |at: usize, piece: &[u8]| {
         if at % 2 == 1 {
             share / piece.len().max(1)
@@ -166,7 +166,7 @@ fn smtp(input: &[u8]) {
     let mut server = Server::willing();
     server.go_on();
     input
-        .chunks(PIECE_OCTETS)
+        .chunks(PIECE_BYTES)
         .for_each(|piece| server.take(piece));
     crate::primary(input);
     let text = String::from_utf8_lossy(input);
@@ -187,7 +187,7 @@ fn header(input: &[u8]) {
     let mut converter = SevenBit::default();
     let mut out = Vec::new();
     let mut body = CanonicalBody::new(Form::Relaxed);
-    for piece in input.chunks(PIECE_OCTETS) {
+    for piece in input.chunks(PIECE_BYTES) {
         summarizer.read(piece);
         converter.push(piece, &mut out);
         body.read(piece, |part| _ = black_box(part));
@@ -239,7 +239,7 @@ fn message(input: &[u8]) {
 
 /// A form with files. The first line is its media type.
 fn form(input: &[u8]) {
-    let end = input.iter().position(|octet| *octet == b'\n');
+    let end = input.iter().position(|byte| *byte == b'\n');
     let (kind, body) = input.split_at(end.map_or(0, |end| end + 1));
     black_box(form::read(
         &String::from_utf8_lossy(kind),

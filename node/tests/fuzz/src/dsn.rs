@@ -90,7 +90,7 @@ pub fn dsn(data: &[u8]) {
     let report = Report {
         kind,
         // A sender cannot know the id before the notification is written.
-        id: MessageId::new(NOW, Random::of(data).draw().into()),
+        id: MessageId::new(NOW, Random::from_bytes(data).draw().into()),
         at: NOW,
         reporting: HOST,
         to,
@@ -369,7 +369,7 @@ fn envelope(choices: &mut Choices<'_>) -> Envelope {
         .collect();
     let body = BodyRef {
         id: MessageId::new(NOW, 1),
-        len: [100, dsn::FULL_OCTETS_MAX + 1][usize::from(choices.flag())],
+        len: [100, dsn::FULL_BYTES_MAX + 1][usize::from(choices.flag())],
         digest: [0; 32],
     };
     Envelope {

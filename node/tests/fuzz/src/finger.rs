@@ -1,7 +1,7 @@
 //! Finger. One line asks for the mail of one domain, or for nothing.
 
-use holdfast_mail::{Domain, address::DOMAIN_OCTETS_MAX};
-use holdfast_smtp::finger::{QUERY_OCTETS_MAX, Query, parse};
+use holdfast_mail::{Domain, address::DOMAIN_BYTES_MAX};
+use holdfast_smtp::finger::{QUERY_BYTES_MAX, Query, parse};
 
 pub(crate) const WORDS: &[&[u8]] = &[
     b"example.org",
@@ -28,7 +28,7 @@ pub(crate) const WORDS: &[&[u8]] = &[
 
 /// The first line of a connection, as far as it is read.
 pub fn finger(data: &[u8]) {
-    let read = &data[..data.len().min(QUERY_OCTETS_MAX)];
+    let read = &data[..data.len().min(QUERY_BYTES_MAX)];
     let line = read.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let query = parse(line);
     assert_eq!(query, slowly(line), "{}", line.escape_ascii());
@@ -63,11 +63,11 @@ fn slowly(line: &[u8]) -> Query {
 /// The domain must fit into a one-line answer, and must parse to itself.
 fn asks_for(domain: Domain) {
     let name = domain.as_str();
-    assert!(name.len() <= DOMAIN_OCTETS_MAX, "{name}");
+    assert!(name.len() <= DOMAIN_BYTES_MAX, "{name}");
     let ends = |c: char| c.is_control() || c.is_whitespace();
     assert!(!name.contains(ends), "{name:?}");
     for asked in [format!("{name}\r"), format!("/W {name}.\t\r")] {
-        assert!(asked.len() < QUERY_OCTETS_MAX);
+        assert!(asked.len() < QUERY_BYTES_MAX);
         assert_eq!(parse(asked.as_bytes()), Query::Domain(domain.clone()));
     }
 }

@@ -40,7 +40,7 @@ pub fn message(input: &[u8]) {
     assert_eq!(whole, summary(1 + input.len() % 7));
     for text in whole.texts() {
         assert!(
-            text.len() <= Summary::FIELD_OCTETS_MAX && !text.contains(char::is_control),
+            text.len() <= Summary::FIELD_BYTES_MAX && !text.contains(char::is_control),
             "{text:?}"
         );
     }
@@ -59,7 +59,7 @@ pub fn message(input: &[u8]) {
         assert!(
             content_disposition(&file.name)
                 .bytes()
-                .all(|octet| (b' '..=b'~').contains(&octet))
+                .all(|byte| (b' '..=b'~').contains(&byte))
         );
     }
     if let Some(event) = message.invitation() {

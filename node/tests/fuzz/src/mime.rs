@@ -1,10 +1,10 @@
 //! A small strict reader of messages in parts (RFC 2045, 2046, 5322). It shares no code with the writer that it
 //! checks.
 
-/// Octets of a line without its end (RFC 5322 section 2.1.1).
-const LINE_OCTETS_MAX: usize = 998;
+/// Bytes of a line without its end (RFC 5322 section 2.1.1).
+const LINE_BYTES_MAX: usize = 998;
 /// The same in quoted-printable (RFC 2045 section 6.7).
-const QUOTED_LINE_OCTETS_MAX: usize = 76;
+const QUOTED_LINE_BYTES_MAX: usize = 76;
 
 /// A header section and what is behind its empty line.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ pub(crate) fn lines(bytes: &[u8]) -> Vec<&[u8]> {
     assert_eq!(last, Some(&b""[..]), "the last line has an end");
     for line in &mut lines {
         *line = line.strip_suffix(b"\r").expect("CR before LF");
-        assert!(line.len() <= LINE_OCTETS_MAX, "{}", line.escape_ascii());
+        assert!(line.len() <= LINE_BYTES_MAX, "{}", line.escape_ascii());
     }
     lines
 }
@@ -112,7 +112,7 @@ fn unquoted(quoted: &[u8]) -> Vec<u8> {
         return out;
     }
     for line in lines(quoted) {
-        assert!(line.len() <= QUOTED_LINE_OCTETS_MAX);
+        assert!(line.len() <= QUOTED_LINE_BYTES_MAX);
         assert!(!line.ends_with(b" ") && !line.ends_with(b"\t"));
         let mut rest = line.iter();
         let mut soft = false;

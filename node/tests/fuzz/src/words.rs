@@ -73,7 +73,7 @@ pub fn words(data: &[u8]) {
 fn mailbox(address: &Address, utf8: bool) {
     let text = address.as_str();
     assert_eq!(Address::parse(text, utf8).as_ref(), Ok(address));
-    assert!(text.len() + 2 <= address::PATH_OCTETS_MAX, "{text}");
+    assert!(text.len() + 2 <= address::PATH_BYTES_MAX, "{text}");
     assert!(!address.local().is_empty());
     assert!(utf8 || text.is_ascii());
     one_line(text);
@@ -86,7 +86,7 @@ fn mailbox(address: &Address, utf8: bool) {
 fn name(domain: &Domain) {
     let text = domain.as_str();
     assert_eq!(Domain::parse(text).as_ref(), Ok(domain));
-    assert!(text.len() <= address::DOMAIN_OCTETS_MAX);
+    assert!(text.len() <= address::DOMAIN_BYTES_MAX);
     assert!(!text.contains([' ', '\0', '@', '<', '>']), "{text:?}");
     one_line(text);
 }

@@ -11,7 +11,7 @@ use mail_auth::hickory_resolver::proto::rr::{RData, Record, RecordType};
 /// How long resolvers keep an answer, seconds.
 pub(crate) const TTL: u32 = 1;
 
-/// A string of a TXT record is not longer, octets.
+/// A string of a TXT record is not longer, bytes.
 const STRING_MAX: usize = 255;
 
 /// Starts the server, which runs until the benchmark ends. Mail comes from `client`, and is signed with the key in the

@@ -7,7 +7,7 @@ pub(crate) mod roles;
 use std::time::Duration;
 
 use holdfast_admin_proto as wire;
-use holdfast_ledger::{Command, PERSON_NAME_OCTETS_MAX, Role, is_person_name, query};
+use holdfast_ledger::{Command, PERSON_NAME_BYTES_MAX, Role, is_person_name, query};
 use holdfast_net::authority::{self, Authority};
 use holdfast_operations::Error;
 
@@ -25,7 +25,7 @@ pub(super) async fn grant(
     let name = request.name;
     if !is_person_name(&name) {
         return Err(Error::wrong(format!(
-            "`{name}` is not a valid name: use at most {PERSON_NAME_OCTETS_MAX} lower-case letters, digits and hyphens, a \
+            "`{name}` is not a valid name: use at most {PERSON_NAME_BYTES_MAX} lower-case letters, digits and hyphens, a \
              letter first"
         )));
     }

@@ -3,7 +3,7 @@
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_ledger::{
-    Command, NETWORKS_MAX, OperatorToken, PERSON_NAME_OCTETS_MAX, is_person_name, query,
+    Command, NETWORKS_MAX, OperatorToken, PERSON_NAME_BYTES_MAX, is_person_name, query,
 };
 use holdfast_mail::Network;
 use holdfast_operations::Error;
@@ -18,7 +18,7 @@ pub(crate) async fn add(
     let wrong = |why: String| Err(Error::wrong(why));
     if !is_person_name(&request.name) {
         return wrong(format!(
-            "a token's name has up to {PERSON_NAME_OCTETS_MAX} lower-case letters, digits and hyphens"
+            "a token's name has up to {PERSON_NAME_BYTES_MAX} lower-case letters, digits and hyphens"
         ));
     }
     let is_unknown = |scope: &&String| !SCOPES.contains(&scope.as_str());

@@ -1,7 +1,7 @@
 //! A domain's route: the transport settings for its primary, such as TLS, AUTH, LMTP and XCLIENT.
 
 use holdfast_admin_proto as wire;
-use holdfast_ledger::{ClientInfo, LOGIN_OCTETS_MAX, Route, RouteTls, query};
+use holdfast_ledger::{ClientInfo, LOGIN_BYTES_MAX, Route, RouteTls, query};
 use holdfast_operations::Error;
 use holdfast_operations::domains::names::{self, pinned_key};
 use holdfast_operations::domains::route::{self, RouteChange};
@@ -68,7 +68,7 @@ pub(crate) fn change(request: &wire::RouteSetRequest) -> Result<RouteChange, Err
     }
     if let Some(user) = &request.user {
         let fits = |text: &str| {
-            (1..=LOGIN_OCTETS_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
+            (1..=LOGIN_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
         };
         route.login = Some(match user.as_str() {
             "" => None,
@@ -77,7 +77,7 @@ pub(crate) fn change(request: &wire::RouteSetRequest) -> Result<RouteChange, Err
             }
             _ => {
                 return Err(Error::wrong(format!(
-                    "a name and a secret have 1 to {LOGIN_OCTETS_MAX} octets and no control characters"
+                    "a name and a secret have 1 to {LOGIN_BYTES_MAX} octets and no control characters"
                 )));
             }
         });

@@ -17,7 +17,7 @@ pub(crate) async fn cluster_dns(
     request: &wire::ClusterDnsRequest,
 ) -> Result<wire::ClusterDnsReply, Error> {
     let cluster = call.cluster()?;
-    let dependents = cluster.read_long(Dependents::of).await?;
+    let dependents = cluster.read_long(Dependents::read).await?;
     let reply = wire::ClusterDnsReply {
         domains: dependents.names,
         domains_more: dependents.more as u64,

@@ -3,7 +3,7 @@
 use holdfast_admin_proto as wire;
 use holdfast_ledger::Source;
 use holdfast_operations::Error;
-use holdfast_operations::domains::recipient_source::change::{self, NewSource, Shown};
+use holdfast_operations::domains::recipient_source::change::{self, NewSource, SourceView};
 use holdfast_reports::hex;
 
 use crate::{Call, domains};
@@ -38,7 +38,7 @@ pub(crate) async fn set(
     domains::get(&call.cluster()?, &request.domain).await
 }
 
-pub(crate) fn to_wire(shown: Shown) -> wire::Source {
+pub(crate) fn to_wire(shown: SourceView) -> wire::Source {
     wire::Source {
         url: shown.source.url,
         user: shown.source.user,

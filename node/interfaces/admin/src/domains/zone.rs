@@ -59,6 +59,6 @@ pub(crate) async fn name_use(call: &Call, node: &str) -> Result<wire::NameUse, E
     let id = find_node(&cluster, node)?;
     let member = cluster.members().into_iter().find(|member| member.id == id);
     let member = member.ok_or_else(|| Error::not_found(format!("{node} has left")))?;
-    let found = crate::members::name_use::of(&cluster, &member).await;
+    let found = crate::members::name_use::find(&cluster, &member).await;
     found.map_err(Error::from)
 }

@@ -6,7 +6,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Content, Ended, Fate, KvError, KvRead, Policy, Silence, level, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::mail_search::{MailRow, Rights, Search, Stage, State, Walk};
-use holdfast_operations::whereabouts::{Tried, why_queued};
+use holdfast_operations::whereabouts::{FailedTries, why_queued};
 use holdfast_operations::{Error, mail_action};
 use holdfast_reports::ResultStream;
 use holdfast_system::spawn;
@@ -100,7 +100,7 @@ fn is_queued(row: &MailRow) -> bool {
 /// What all open rows of a domain share.
 struct Queue {
     policy: Policy,
-    tried: Tried,
+    tried: FailedTries,
     why: String,
 }
 
@@ -111,7 +111,7 @@ impl Queue {
         reports: &[NodeReport],
         now: Timestamp,
     ) -> Result<Self, KvError> {
-        let tried = Tried::of(reports, domain);
+        let tried = FailedTries::at_domain(reports, domain);
         Ok(Self {
             policy: query::policy(view, domain)?,
             why: why_queued(view, domain, &tried, now)?,

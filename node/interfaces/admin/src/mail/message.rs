@@ -7,7 +7,7 @@ use holdfast_admin_proto as wire;
 use holdfast_cluster::{NodeReport, now};
 use holdfast_context::Cluster;
 use holdfast_ledger::{Finished, query};
-use holdfast_mail::dsn::{HEADER_OCTETS_MAX, Kind};
+use holdfast_mail::dsn::{HEADER_BYTES_MAX, Kind};
 use holdfast_mail::{
     BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret,
 };
@@ -211,7 +211,7 @@ fn recipient_to_wire(
             .unwrap_or_default();
     }
     if mail.state == State::Queued {
-        let tried = status::Tried::of(reports, domain);
+        let tried = status::FailedTries::at_domain(reports, domain);
         shown.tries = tried.failed;
         shown.why = tried.why;
         shown.next_try_ms = tried.next_ms;
@@ -280,13 +280,13 @@ async fn header(cluster: &Cluster, body: &BodyRef) -> Result<Vec<u8>, String> {
     let reader = cluster.bodies().read(body).await;
     let mut reader = reader.map_err(|error| error.to_string())?;
     let mut header = Vec::new();
-    while header.len() < HEADER_OCTETS_MAX && header_end(&header).is_none() {
+    while header.len() < HEADER_BYTES_MAX && header_end(&header).is_none() {
         match reader.next().await.map_err(|error| error.to_string())? {
             Some(chunk) => header.extend_from_slice(&chunk),
             None => break,
         }
     }
-    header.truncate(header_end(&header).unwrap_or(HEADER_OCTETS_MAX));
+    header.truncate(header_end(&header).unwrap_or(HEADER_BYTES_MAX));
     Ok(header)
 }
 

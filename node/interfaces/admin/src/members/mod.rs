@@ -82,7 +82,7 @@ async fn address_notice(
     cluster: &Cluster,
     change: NodeChange<'_>,
 ) -> Result<Option<String>, Error> {
-    let dependents = cluster.read_long(Dependents::of).await?;
+    let dependents = cluster.read_long(Dependents::read).await?;
     Ok(dependents.notice(change, &Published::name_in(cluster)))
 }
 

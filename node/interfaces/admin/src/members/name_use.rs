@@ -23,7 +23,7 @@ const PAGE: usize = 1024;
 const NAMED_MAX: usize = 20;
 
 /// Counts the domains whose MX records name `node`. Without a DNS answer in time, the last stored check counts.
-pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse, KvError> {
+pub(crate) async fn find(cluster: &Cluster, node: &Member) -> Result<wire::NameUse, KvError> {
     let mut found = wire::NameUse {
         smtp_name: name_of(node),
         ..wire::NameUse::default()

@@ -76,7 +76,7 @@ pub(crate) async fn run(global: &Global, command: Access, output: Output) -> Res
             let failed = format!("the access of {name} was not revoked");
             client::answer(&failed, client.access_revoke(asked))
                 .await
-                .map_err(|failure| failure.of("access", &name))?;
+                .map_err(|failure| failure.about("access", &name))?;
             let value = json!({"name": name, "dry_run": dry_run});
             let text = if dry_run {
                 format!("{name} would lose access. Nothing was changed.")

@@ -51,7 +51,7 @@ pub(crate) async fn run(
         Recover::Inspect => "the node's data was not read",
         Recover::Start { .. } => "no cluster was created",
     };
-    let data = Data::of(global, failed)?;
+    let data = Data::open(global, failed)?;
     match command {
         Recover::Inspect => {
             let looked = data

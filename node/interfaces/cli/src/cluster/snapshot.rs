@@ -84,7 +84,7 @@ pub(crate) async fn run(
         } if is_stdio(&file) => save_to_pipe(global).await?,
         Snapshot::Save { file, .. } if is_stdio(&file) => {
             let out = pipe_out()?;
-            let data = Data::of(global, NO_BACKUP)?;
+            let data = Data::open(global, NO_BACKUP)?;
             let saved = data.read(NO_BACKUP).and_then(|stopped| {
                 let saved = stopped.write(out);
                 saved.map_err(|error| not_done(NO_BACKUP, &error))
@@ -99,7 +99,7 @@ pub(crate) async fn run(
             file,
             stopped: true,
         } => {
-            let data = Data::of(global, NO_BACKUP)?;
+            let data = Data::open(global, NO_BACKUP)?;
             let backup = BackupFile::begin(&file).map_err(|error| not_written(&file, &error))?;
             let saved = data.read(NO_BACKUP).and_then(|stopped| {
                 let saved = stopped.write(backup.part.as_file());
@@ -120,7 +120,7 @@ pub(crate) async fn run(
             } else {
                 Purpose::Recovery
             };
-            let data = Data::of(global, NOT_RESTORED)?;
+            let data = Data::open(global, NOT_RESTORED)?;
             let failed = |error| not_done(NOT_RESTORED, &error);
             offline::must_be_empty(&data.dir).map_err(failed)?;
             let spooled = is_pipe(&file).then(|| spool(&file, &data.dir));

@@ -291,7 +291,7 @@ async fn set(
     let failed = format!("the account {name} was not {done}");
     let domains = request.domains.join(", ");
     let asked = client::answer(&failed, client.account_set(request)).await;
-    let asked = asked.map_err(|failure| failure.of("account", name).of("domain", &domains));
+    let asked = asked.map_err(|failure| failure.about("account", name).about("domain", &domains));
     let reply = asked?;
     let generated = output::non_empty(&reply.password);
     if generated.is_some() {

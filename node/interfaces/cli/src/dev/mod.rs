@@ -40,11 +40,11 @@ pub(crate) struct Dev {
     #[command(subcommand)]
     pub(crate) verb: Option<InSandbox>,
     #[command(flatten)]
-    pub(crate) sandbox: Option<Wanted>,
+    pub(crate) sandbox: Option<DevOptions>,
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct DevOptions {
     /// Folder for the nodes' files. If it has a sandbox already, this sandbox starts again
     #[arg(long, required_unless_present = "tour")]
     pub(crate) dir: Option<PathBuf>,
@@ -101,7 +101,7 @@ pub(crate) async fn run(args: Dev, output: Output) -> Result<Exit, Failure> {
     }
 }
 
-async fn sandbox(args: &Wanted, output: Output) -> Result<Exit, Failure> {
+async fn sandbox(args: &DevOptions, output: Output) -> Result<Exit, Failure> {
     let failed = |error| Failure::new("the sandbox was not started", error);
     // Catch the signals first, so that an interruption also stops nodes that are starting.
     let mut interrupted = signal(SignalKind::interrupt()).map_err(failed)?;
@@ -162,7 +162,7 @@ async fn start(dir: &Path, plan: Plan, output: Output) -> Result<(Sandbox, Optio
     Ok((sandbox, tour))
 }
 
-fn plan(dir: &Path, args: &Wanted) -> Result<Plan, Failure> {
+fn plan(dir: &Path, args: &DevOptions) -> Result<Plan, Failure> {
     if let Some(found) = Plan::load(dir)? {
         let other = |what: &str, has: String| {
             Failure::new(

@@ -267,7 +267,7 @@ impl Sandbox {
         // The nodes may still be electing a leader.
         loop {
             let mut client = self.client(&self.plan.nodes[0].name).await?;
-            match domain::set(&mut client, &asked, domain::Known::Either).await {
+            match domain::set(&mut client, &asked, domain::Existence::Either).await {
                 Ok(_) => return Ok(()),
                 // The domain was cancelled in an earlier run, and stays so.
                 Err(failure) if failure.detail.exists => return Ok(()),

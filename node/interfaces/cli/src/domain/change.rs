@@ -12,7 +12,7 @@ use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
 
 use super::flags::{self, Settings};
-use super::route::{self, Checked, Route};
+use super::route::{self, Route, RouteChange};
 use super::shortened::{self, EXPIRE_NOW, NO_GRACE};
 use crate::client::{self, Client, by_name};
 use crate::failure::{Exit, Failure};
@@ -80,7 +80,7 @@ pub(crate) struct Subscription {
 
 /// Whether the domain must exist before the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum Existence {
     Must,
     MustNot,
     Either,
@@ -114,7 +114,7 @@ pub(super) async fn add(
         keep_private_addresses: false,
         route: Route::default(),
     };
-    set_and_print(client, &asked, Known::MustNot, "added", output).await?;
+    set_and_print(client, &asked, Existence::MustNot, "added", output).await?;
     if asked.dry_run || output.is_json() {
         return Ok(());
     }
@@ -135,7 +135,7 @@ pub(super) async fn modify(
             .exit(Exit::Usage)
             .fix("see `holdfast domain set --help`"));
     }
-    set_and_print(client, asked, Known::Must, "changed", output).await
+    set_and_print(client, asked, Existence::Must, "changed", output).await
 }
 
 async fn change_inboxes(
@@ -177,9 +177,9 @@ async fn change_inboxes(
 pub(crate) async fn set(
     client: &mut Client,
     asked: &DomainChange,
-    known: Known,
+    known: Existence,
 ) -> Result<Shown, Failure> {
-    let verb = if known == Known::MustNot {
+    let verb = if known == Existence::MustNot {
         "added"
     } else {
         "set"
@@ -193,8 +193,8 @@ pub(crate) async fn set(
     let before = client::answer(&failed, client.domain_get(by_name(&asked.name))).await?;
     let new_primary = asked.primary.as_deref();
     let primary = Some(&before.primary[..]);
-    let Checked { request, new } =
-        Checked::ask(client, route, new_primary, primary, &failed).await?;
+    let RouteChange { request, new } =
+        RouteChange::ask(client, route, new_primary, primary, &failed).await?;
     let route = Some(RouteSetRequest {
         dry_run: asked.dry_run,
         ..request
@@ -240,13 +240,13 @@ pub(super) async fn send(
     Ok(shown)
 }
 
-fn request(asked: &DomainChange, known: Known) -> DomainSetRequest {
+fn request(asked: &DomainChange, known: Existence) -> DomainSetRequest {
     DomainSetRequest {
         name: asked.name.clone(),
         primary: asked.primary.clone().unwrap_or_default(),
         policy: Some(asked.settings.0),
-        must_be_new: known == Known::MustNot,
-        must_exist: known == Known::Must,
+        must_be_new: known == Existence::MustNot,
+        must_exist: known == Existence::Must,
         expire_now: asked.expire_now,
         dry_run: asked.dry_run,
         look_up_primary: true,
@@ -270,7 +270,7 @@ pub(super) fn of_plans(subscription: &Subscription) -> DomainSetRequest {
 async fn set_and_print(
     client: &mut Client,
     asked: &DomainChange,
-    known: Known,
+    known: Existence,
     done: &str,
     output: Output,
 ) -> Result<(), Failure> {
@@ -307,7 +307,7 @@ async fn set_and_print(
         let name = with_dns_name(&domain.name);
         output.line(if asked.dry_run {
             format!("{name} could be {done}. Nothing was changed.")
-        } else if known == Known::MustNot {
+        } else if known == Existence::MustNot {
             format!("{name} {done}; its primary is {}.", domain.primary)
         } else {
             format!("{name} {done}.")

@@ -37,7 +37,7 @@ pub(crate) use apply::export::as_toml;
 pub(crate) use apply::export::{Keys, print_keys};
 use apply::{Apply, export};
 use change::NewDomain;
-pub(crate) use change::{DomainChange, Known, change_line, set};
+pub(crate) use change::{DomainChange, Existence, change_line, set};
 pub(crate) use file::Value as KeyValue;
 #[cfg(test)]
 pub(crate) use file::count_domains;
@@ -300,7 +300,7 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
     let done = dispatch(global, command, output).await;
     done.map_err(|failure| match &name[..] {
         "" => failure,
-        name => failure.of("domain", name),
+        name => failure.about("domain", name),
     })
 }
 

@@ -119,12 +119,12 @@ pub(crate) async fn run(
 }
 
 /// A change of the route that has passed a dry run, with the route that it would give. Nothing is changed yet.
-pub(crate) struct Checked {
+pub(crate) struct RouteChange {
     pub(crate) request: RouteSetRequest,
     pub(crate) new: Shown,
 }
 
-impl Checked {
+impl RouteChange {
     /// `new_primary`: the one that is set together with the route. `primary`: the one that is set now.
     pub(crate) async fn ask(
         client: &mut Client,

@@ -160,7 +160,7 @@ pub(crate) async fn run(global: &Global, command: Mail, output: Output) -> Resul
     let domain = filter.and_then(|filter| filter.domain.clone());
     let done = dispatch(global, command, output).await.map(|()| Exit::Done);
     done.map_err(|failure| match &domain {
-        Some(domain) => failure.of("domain", domain),
+        Some(domain) => failure.about("domain", domain),
         None => failure,
     })
 }

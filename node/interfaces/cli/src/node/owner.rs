@@ -20,7 +20,7 @@ pub(crate) struct Owner {
 
 impl Owner {
     /// The owner of `path`, or of the nearest existing folder above it.
-    pub(crate) fn of(path: &Path) -> io::Result<Self> {
+    pub(crate) fn of_path(path: &Path) -> io::Result<Self> {
         let mut ancestors = path.ancestors();
         loop {
             let missing = || io::Error::from(io::ErrorKind::NotFound);

@@ -33,7 +33,7 @@ pub(crate) struct Data {
 impl Data {
     /// The data of the node in `--config`. Refuses while the node runs, and if the node could not use the files
     /// that this user makes.
-    pub(crate) fn of(global: &Global, failed: &str) -> Result<Self, Failure> {
+    pub(crate) fn open(global: &Global, failed: &str) -> Result<Self, Failure> {
         let file = global.config_file();
         let mut config = client::read_config(file)?;
         let socket = config.admin_socket();
@@ -53,7 +53,7 @@ impl Data {
             }
             Err(error) => return Err(unseen(error)),
         };
-        let owner = Owner::of(&dir).map_err(unseen)?;
+        let owner = Owner::of_path(&dir).map_err(unseen)?;
         if is_there && !owner.can_create_files_for() {
             let why = format!("{} belongs to another user", dir.display());
             return Err(Failure::new(failed, why).fix(AS_ROOT));

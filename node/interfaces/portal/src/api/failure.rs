@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::page::{Problem, with_retry};
 
 /// An error text of axum can quote the request. It is cut at this length.
-const TEXT_OCTETS_MAX: usize = 4096;
+const TEXT_BYTES_MAX: usize = 4096;
 
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -134,7 +134,7 @@ pub(crate) async fn as_json(request: Request<Body>, next: Next) -> Response {
     };
     let text = match body.into_data_stream().next().await {
         Some(Ok(text)) if is_sentence && !text.is_empty() => {
-            String::from_utf8_lossy(&text[..text.len().min(TEXT_OCTETS_MAX)]).into_owned()
+            String::from_utf8_lossy(&text[..text.len().min(TEXT_BYTES_MAX)]).into_owned()
         }
         _ if status == StatusCode::METHOD_NOT_ALLOWED => {
             "This address does not support the method. The header Allow has the methods that it supports."
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[derive(serde::Deserialize)]
-    struct Asked {
+    struct TestQuery {
         #[serde(rename = "limit")]
         _limit: Option<u8>,
     }
@@ -172,7 +172,7 @@ mod tests {
     #[tokio::test]
     async fn every_error_below_api_is_json_with_its_word() {
         let router = Router::new()
-            .route("/api/v1/list", get(async |_: Query<Asked>| "all"))
+            .route("/api/v1/list", get(async |_: Query<TestQuery>| "all"))
             .route("/api/v1/busy", get(async || Problem::TooOften))
             .route("/page", get(async || Problem::NotFound))
             .layer(from_fn(as_json))
@@ -193,7 +193,7 @@ mod tests {
                 status == 429
             );
             assert_eq!(answer.headers().contains_key(header::ALLOW), status == 405);
-            let body = to_bytes(answer.into_body(), TEXT_OCTETS_MAX).await.unwrap();
+            let body = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await.unwrap();
             let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
             assert_eq!(body["code"], word, "{path}");
             assert_eq!(body["error"] == Problem::TooOften.text(), status == 429);

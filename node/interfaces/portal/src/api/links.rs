@@ -67,7 +67,7 @@ pub(super) async fn make(
     }
     let names = people::typed_mailboxes(&domain, &new.mailboxes.join("\n"), MAILBOXES_MAX);
     let names = names.map_err(Problem::from)?;
-    let lifetime = LinkLifetime::of(&portal.cluster, new.hours.unwrap_or(0)).await;
+    let lifetime = LinkLifetime::from_hours(&portal.cluster, new.hours.unwrap_or(0)).await;
     let lifetime = lifetime.map_err(Problem::from)?;
     let made = handout::make(
         &portal.cluster,

@@ -10,7 +10,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use holdfast_decoder::Done;
+use holdfast_decoder::JobResult;
 use holdfast_decoder::messages::Show;
 use holdfast_message::{Level, verdict};
 use schemars::JsonSchema;
@@ -56,9 +56,9 @@ struct Attachment {
     bytes: usize,
 }
 
-const OCTETS: &str = "application/octet-stream";
+const BYTES: &str = "application/octet-stream";
 
-/// An attachment or an original. It is always sent as [`OCTETS`]; [`Attachment`] has the real media type.
+/// An attachment or an original. It is always sent as [`BYTES`]; [`Attachment`] has the real media type.
 pub(super) struct Download(Response);
 
 pub(super) async fn show(
@@ -71,7 +71,7 @@ pub(super) async fn show(
     let shown = opened
         .decode(&portal, &memory, Show { with_html: true })
         .await?;
-    let Done {
+    let JobResult {
         answer: shown,
         output,
     } = shown.map_err(Problem::from)?;
@@ -89,7 +89,7 @@ pub(super) async fn show(
         .zip(shown.attachments)
         .map(|(number, file)| Attachment {
             number,
-            bytes: file.octets,
+            bytes: file.bytes,
             name: file.name,
             media_type: file.media_type,
         });
@@ -160,7 +160,7 @@ fn open(
 
 impl IntoResponse for Download {
     fn into_response(self) -> Response {
-        ([(header::CONTENT_TYPE, OCTETS)], self.0).into_response()
+        ([(header::CONTENT_TYPE, BYTES)], self.0).into_response()
     }
 }
 
@@ -172,7 +172,7 @@ impl OperationOutput for Download {
         _: &mut Operation,
     ) -> Vec<(Option<openapi::StatusCode>, openapi::Response)> {
         let json_schema = schemars::json_schema!({"type": "string", "format": "binary"});
-        let octets = openapi::MediaType {
+        let bytes = openapi::MediaType {
             schema: Some(openapi::SchemaObject {
                 json_schema,
                 external_docs: None,
@@ -182,7 +182,7 @@ impl OperationOutput for Download {
         };
         let file = openapi::Response {
             description: "The file.".to_owned(),
-            content: [(OCTETS.to_owned(), octets)].into_iter().collect(),
+            content: [(BYTES.to_owned(), bytes)].into_iter().collect(),
             ..openapi::Response::default()
         };
         vec![(Some(openapi::StatusCode::Code(200)), file)]

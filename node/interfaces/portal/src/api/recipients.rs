@@ -77,7 +77,7 @@ pub(super) async fn list(
     let view = portal.cluster.view();
     let page = &bearer.query;
     let names = query::recipients(&view, &record.name, page.after.as_deref(), page.limit())?;
-    let mode = Mode::of(&query::policy(&view, &record.name)?).name();
+    let mode = Mode::from_policy(&query::policy(&view, &record.name)?).name();
     let after = page.next(names.len(), names.last().map(String::as_str));
     let lost = query::loss(&view, &record.name)?.map_or(0, |loss| loss.names);
     Ok(Json(RecipientList {

@@ -59,7 +59,7 @@ pub(super) async fn list(
             account,
         });
         Ok(Page {
-            frame: Frame::of(&who, "/accounts"),
+            frame: Frame::new(&who, "/accounts"),
             q,
             rows: rows.collect(),
             has_more,

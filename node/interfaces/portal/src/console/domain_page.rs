@@ -79,7 +79,7 @@ pub(super) async fn show(
         let actions = actions(view, &domain)?.into_iter();
         let sentences = report::sentences(view, &domain, Units::InWords)?.into_iter();
         Ok(Page {
-            frame: Frame::of(&who, "/domains"),
+            frame: Frame::new(&who, "/domains"),
             name: to_unicode(&name).into_owned(),
             buttons: actions.map(|it| Button::new(&who, it)).collect(),
             refused: match &domain.stage {

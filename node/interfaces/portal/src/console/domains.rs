@@ -87,7 +87,7 @@ pub(super) async fn list(
     let colours = asked.facets(&matching);
     if !asked.state.is_empty() {
         let unknown = || Problem::BadQuery(format!("{:?} is not a state", asked.state));
-        let filter = StateFilter::of(&asked.state).ok_or_else(unknown)?;
+        let filter = StateFilter::parse(&asked.state).ok_or_else(unknown)?;
         matching.retain(|domain| domain.matches(filter));
     }
     let mut plans: BTreeSet<&str> = survey.plans.iter().map(|plan| &**plan).collect();
@@ -96,7 +96,7 @@ pub(super) async fn list(
     let colour = |colour: Colour| (colour.word(), colour_name(colour).to_owned());
     let problems = Kind::WORDS.map(|(word, _)| (word, label(word)));
     render(&Page {
-        frame: Frame::of(&who, "/domains"),
+        frame: Frame::new(&who, "/domains"),
         colours,
         states: Colour::ALL
             .into_iter()
@@ -160,7 +160,7 @@ impl DomainFilter {
         let page = self.page.parse::<usize>().unwrap_or(1).clamp(1, pages);
         let before = (page - 1) * ROWS_PER_PAGE;
         let rows = matching.iter().skip(before).take(ROWS_PER_PAGE);
-        let rows: Vec<Row> = rows.map(|domain| Row::of(domain)).collect();
+        let rows: Vec<Row> = rows.map(|domain| Row::new(domain)).collect();
         let all = count(matching.len() as u64, "domain");
         let [first, last] = [before + 1, before + rows.len()].map(|row| grouped(row as u64));
         Listing {
@@ -182,7 +182,7 @@ impl DomainFilter {
 }
 
 impl Row {
-    fn of(domain: &Surveyed) -> Self {
+    fn new(domain: &Surveyed) -> Self {
         let mut states: Vec<_> = domain.problems().collect();
         if states.is_empty() {
             states.push((PROTECTED, domain.colour));

@@ -98,7 +98,7 @@ pub(super) async fn list(State(console): State<Arc<Console>>, who: SignedIn) -> 
     let known = drill::list(&console.cluster)?;
     let members = console.cluster.members();
     render(&List {
-        frame: Frame::of(&who, "/drills"),
+        frame: Frame::new(&who, "/drills"),
         kinds: KINDS.map(|(_, word)| (word, label(word))).into(),
         nodes: members.iter().map(|it| it.name.clone()).collect(),
         regions: members.iter().map(|it| it.region.clone()).collect(),
@@ -119,7 +119,7 @@ pub(super) async fn report(
     let report = drill.report.as_ref();
     let figures = report.map(figures).unwrap_or_default().into_iter();
     render(&Report {
-        frame: Frame::of(&who, "/drills"),
+        frame: Frame::new(&who, "/drills"),
         drill: summary(&drill),
         plan: plan(&drill, &lasting(drill.duration_ms)),
         why: report
@@ -152,7 +152,7 @@ pub(super) async fn ask(
         _ => String::new(),
     };
     render(&Question {
-        frame: Frame::of(&who, "/drills"),
+        frame: Frame::new(&who, "/drills"),
         asked,
         title: title(&drill),
         plan: plan(&drill, &lasting(drill.duration_ms)),
@@ -256,6 +256,6 @@ fn chart(report: &DrillReport) -> Option<Chart> {
         .collect();
     let failure = report.injected_ms..report.healed_ms;
     let middle_ms = |slot: usize| (slot * step * 1000 + step * 500) as u64;
-    let chart = Chart::of(&flows, |slot| format!("{} s", slot * step));
+    let chart = Chart::draw(&flows, |slot| format!("{} s", slot * step));
     (all > 0).then(|| chart.shaded("The failure", |slot| failure.contains(&middle_ms(slot))))
 }

@@ -132,7 +132,7 @@ struct Page {
 
 pub(super) async fn show(State(console): State<Arc<Console>>, who: SignedIn) -> Answer {
     let findings = console.finder.recent().await;
-    let frame = Frame::of(&who, "/problems");
+    let frame = Frame::new(&who, "/problems");
     render(&Page { frame, findings })
 }
 
@@ -142,7 +142,7 @@ impl Finder {
         loop {
             self.wanted.notified().await;
             let began = Instant::now();
-            let findings = Findings::of(find(console).await, began);
+            let findings = Findings::new(find(console).await, began);
             self.last.send_replace(Some(Arc::new(findings)));
             sleep((began.elapsed() * DELAY_FACTOR).min(DELAY_MAX)).await;
         }
@@ -164,7 +164,7 @@ impl Finder {
         last.filter(|it| it.ended.elapsed() < OLD)
             .unwrap_or_else(|| {
                 let unknown = Error::unavailable("this node is still reading the states");
-                Arc::new(Findings::of(Err(unknown), Instant::now()))
+                Arc::new(Findings::new(Err(unknown), Instant::now()))
             })
     }
 }
@@ -256,7 +256,7 @@ impl Finding {
 }
 
 impl Findings {
-    fn of(found: Result<Vec<Group>, Error>, began: Instant) -> Self {
+    fn new(found: Result<Vec<Group>, Error>, began: Instant) -> Self {
         let error = found
             .as_ref()
             .err()

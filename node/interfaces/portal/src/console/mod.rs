@@ -81,7 +81,7 @@ pub fn run(options: Options, cluster: Cluster, stop: CancellationToken) -> BoxFu
             surveys: options.surveys,
             cluster,
             authenticator: options.authenticator,
-            issuer: single_sign_on::Issuer::of(options.config),
+            issuer: single_sign_on::Issuer::from_config(options.config),
             finder: Finder::default(),
             traffic: Traffic::default(),
             watch: nodes::Watch::default(),

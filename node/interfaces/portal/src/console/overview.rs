@@ -108,7 +108,7 @@ pub(super) async fn show(
         .map(|it| queue(&view, it))
         .collect::<Result<_, _>>()?;
     render(&Page {
-        frame: Frame::of(&who, "/"),
+        frame: Frame::new(&who, "/"),
         banner: banner(&status, &health, &findings),
         nodes_may_fail: status.nodes_may_fail.into(),
         open,
@@ -119,7 +119,7 @@ pub(super) async fn show(
         chart: console.traffic.chart(period, now(), open.messages),
         period,
         nodes: nodes::by_region(&console, &status.nodes),
-        map: Map::of(&status.nodes, &console.watch),
+        map: Map::new(&status.nodes, &console.watch),
         remarks: readiness.remarks.iter().map(remark).collect(),
         remarks_checked_at: readiness.checked_at,
         common_why: common_why(&queues),

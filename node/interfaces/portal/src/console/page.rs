@@ -77,7 +77,7 @@ pub(super) struct Frame {
 }
 
 impl Frame {
-    pub(super) fn of(who: &SignedIn, section: &'static str) -> Self {
+    pub(super) fn new(who: &SignedIn, section: &'static str) -> Self {
         Self {
             who: who.session.account.name.clone(),
             may_operate: who.may_operate().is_ok(),
@@ -226,14 +226,14 @@ pub(super) fn plain_words(text: &str) -> String {
 
 /// Percent-encodes a value for a URL.
 pub(super) fn encoded(value: &str) -> String {
-    let octet = |octet: u8| {
-        if octet.is_ascii_alphanumeric() || b"-._".contains(&octet) {
-            char::from(octet).to_string()
+    let byte = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+            char::from(byte).to_string()
         } else {
-            format!("%{octet:02X}")
+            format!("%{byte:02X}")
         }
     };
-    value.bytes().map(octet).collect()
+    value.bytes().map(byte).collect()
 }
 
 #[cfg(test)]

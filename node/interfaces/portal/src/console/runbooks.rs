@@ -39,7 +39,7 @@ pub(super) async fn list(who: SignedIn) -> Answer {
         (*alert, title(alert), first.unwrap_or_default())
     };
     render(&List {
-        frame: Frame::of(&who, "/runbooks"),
+        frame: Frame::new(&who, "/runbooks"),
         runbooks: ALL.iter().map(entry).collect(),
     })
 }
@@ -51,7 +51,7 @@ pub(super) async fn show(who: SignedIn, Path(alert): Path<String>) -> Answer {
         .find(|(name, _)| *name == alert)
         .ok_or_else(missing)?;
     render(&Page {
-        frame: Frame::of(&who, "/runbooks"),
+        frame: Frame::new(&who, "/runbooks"),
         title: title(&alert),
         alert,
         blocks: markdown::blocks(text),

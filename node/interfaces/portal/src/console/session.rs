@@ -81,7 +81,7 @@ impl Console {
 }
 
 impl SignedIn {
-    fn of(console: &Console, parts: &Parts) -> Result<Self, Refusal> {
+    fn from_session(console: &Console, parts: &Parts) -> Result<Self, Refusal> {
         let text = cookie(&parts.headers, COOKIE).ok_or(Problem::NotSignedIn)?;
         let session = console.session_key()?.read(&console.cluster, text, now())?;
         let issuer = console.issuer.as_ref().map(|issuer| issuer.id);
@@ -94,7 +94,7 @@ impl SignedIn {
             node: console.cluster.me().name.clone(),
             confirmation: parts.uri.query().and_then(actions::confirmation),
             has_issuer: issuer.is_some(),
-            client: Client::of(parts)?,
+            client: Client::from_parts(parts)?,
         })
     }
 
@@ -135,7 +135,11 @@ impl SignedIn {
 
 /// The party that a request counts against in the rate limits. Each operator has separate limits.
 pub(super) fn party(console: &Console, parts: &Parts) -> Option<Party> {
-    let person = SignedIn::of(console, parts).ok()?.session.account.name;
+    let person = SignedIn::from_session(console, parts)
+        .ok()?
+        .session
+        .account
+        .name;
     Some(Party {
         customer: person.clone(),
         person,
@@ -149,7 +153,7 @@ impl FromRequestParts<Arc<Console>> for SignedIn {
         parts: &mut Parts,
         console: &Arc<Console>,
     ) -> Result<Self, Refusal> {
-        Self::of(console, parts)
+        Self::from_session(console, parts)
     }
 }
 
@@ -160,7 +164,7 @@ impl FromRequestParts<Arc<Console>> for Posted {
         parts: &mut Parts,
         console: &Arc<Console>,
     ) -> Result<Self, Refusal> {
-        let who = SignedIn::of(console, parts)?;
+        let who = SignedIn::from_session(console, parts)?;
         let fields = Fields::from_request_parts(parts, console).await?;
         if !SessionKey::is_form_key(&who.session, fields.get("key")) {
             return Err(Problem::ForeignForm.into());

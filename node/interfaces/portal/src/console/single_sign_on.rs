@@ -49,7 +49,7 @@ struct LinkPage<'a> {
 pub(super) struct Halted(Halt);
 
 impl Issuer {
-    pub(super) fn of(config: holdfast_config::Console) -> Option<Self> {
+    pub(super) fn from_config(config: holdfast_config::Console) -> Option<Self> {
         let (url, client_id) = (config.issuer?, config.client_id?);
         Some(Self {
             id: linked::console_issuer(&url, &client_id),
@@ -147,7 +147,7 @@ pub(super) async fn show_link(
     let links = &who.session.account.links;
     let link = links.iter().find(|link| link.issuer == issuer.id);
     Ok(render(&LinkPage {
-        frame: Frame::of(&who, LINK_PATH),
+        frame: Frame::new(&who, LINK_PATH),
         issuer,
         linked_since: link.map(|link| link.since),
     })?)
@@ -176,7 +176,7 @@ pub(super) async fn change_link(
         "link" => {
             let not_linked = |why: Failure| Halt::from(why).of_linking(LINK_PATH);
             let at = issuer.registration().await.map_err(not_linked)?;
-            let intent = Intent::Link(Beginner::of(&who.session));
+            let intent = Intent::Link(Beginner::from_session(&who.session));
             let departure = flow.begin(&at, &intent, "").await.map_err(not_linked)?;
             Ok(departure.forward(show)?)
         }

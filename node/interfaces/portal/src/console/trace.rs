@@ -8,7 +8,7 @@ use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Redirect};
 use holdfast_context::Cluster;
-use holdfast_ledger::{BATCH_OCTETS, Content, Disposal, KvError, KvRead, Metered, query};
+use holdfast_ledger::{BATCH_BYTES, Content, Disposal, KvError, KvRead, Metered, query};
 use holdfast_mail::address::has_part;
 use holdfast_mail::readable::bytes;
 use holdfast_mail::{MessageId, Timestamp};
@@ -27,7 +27,7 @@ use crate::web::filters;
 const ROWS_MAX: usize = 200;
 
 /// A search reads no more of the ledger for its rows.
-const READ_OCTETS_MAX: usize = 8 * BATCH_OCTETS;
+const READ_BYTES_MAX: usize = 8 * BATCH_BYTES;
 
 const QUEUE_SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -106,7 +106,7 @@ pub(super) async fn show(
 ) -> Answer {
     let request = parameters.request();
     let mut page = Page {
-        frame: Frame::of(&who, "/trace"),
+        frame: Frame::new(&who, "/trace"),
         is_one: request.as_ref().is_some_and(|it| !it.ids.is_empty()),
         parameters,
         is_asked: request.is_some(),
@@ -160,7 +160,7 @@ pub(super) async fn show(
         let view = Metered::new(view);
         let mut rows = Vec::new();
         while rows.len() < ROWS_MAX
-            && view.octets() < READ_OCTETS_MAX
+            && view.bytes() < READ_BYTES_MAX
             && let Some(mut case) = cases.pop()
         {
             if let Some(id) = case.id
@@ -349,7 +349,7 @@ fn words(event: &Traced) -> (String, String) {
         _ if !event.fate.is_empty() => None,
         "away" => Some(format!(
             "it {}",
-            whereabouts::why_down(holdfast_mail::Unreached::of(&event.text))
+            whereabouts::why_down(holdfast_mail::Unreached::from_text(&event.text))
         )),
         "deferred" | "rejected" => Some(format!(
             "the server {}",

@@ -68,7 +68,7 @@ pub(super) fn queue(view: &dyn KvRead) -> Result<Counts, KvError> {
 impl Traffic {
     /// Counts the queue regularly. Never returns.
     pub(super) async fn poll(&self, cluster: &Cluster) {
-        let mut ticker = Ticker::of("traffic");
+        let mut ticker = Ticker::for_task("traffic");
         loop {
             // A node that is behind or has no quorum may see the queue of an earlier time.
             if cluster.is_current() && cluster.has_quorum() {

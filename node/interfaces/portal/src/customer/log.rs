@@ -43,11 +43,11 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let lines = lines(&portal.cluster.view(), &record)?;
-    let lost_until = Allowance::of(&portal.cluster.view(), &record.name)?.audit_lost_until();
+    let lost_until = Allowance::read(&portal.cluster.view(), &record.name)?.audit_lost_until();
     render(&Page {
         lost_until: lost_until.filter(|at| *at >= record.created_at),
         has_older: lines.len() == SHOWN_MAX,
-        frame: Frame::of(&who, record.name.as_str(), "log"),
+        frame: Frame::new(&who, record.name.as_str(), "log"),
         lines,
     })
 }

@@ -62,7 +62,7 @@ fn next_step(domain: &Domain) -> Response {
 
 fn page(who: &SignedIn, order: &Order, problem: String) -> Result<Response, Problem> {
     render(&Page {
-        frame: Frame::of(who, "", ""),
+        frame: Frame::new(who, "", ""),
         name: order.name.to_unicode().into_owned(),
         record: proof::record(order),
         problem,

@@ -76,7 +76,7 @@ pub(crate) async fn receive(
     drop(view);
     tracing::info!(domain = %record.name, %to, account = session.account, "the customer receives mail");
     let head = Head {
-        frame: Frame::of(&posted.who, record.name.as_str(), "overview"),
+        frame: Frame::new(&posted.who, record.name.as_str(), "overview"),
         to,
         at_host,
     };

@@ -37,7 +37,7 @@ impl FromRequestParts<Arc<Portal>> for SignedIn {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Problem> {
-        Self::of(portal, parts)
+        Self::from_session(portal, parts)
     }
 }
 
@@ -45,7 +45,7 @@ impl FromRequestParts<Arc<Portal>> for Posted {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Problem> {
-        let who = SignedIn::of(portal, parts)?;
+        let who = SignedIn::from_session(portal, parts)?;
         let fields = Fields::from_request_parts(parts, portal).await?;
         if !SessionKey::is_form_key(&who.session, fields.get("key")) {
             return Err(Problem::ForeignForm);
@@ -58,7 +58,11 @@ impl FromRequestParts<Arc<Portal>> for Posted {
 pub(crate) fn party(portal: &Portal, payer: Payer, parts: &Parts) -> Option<Party> {
     let (account, person) = match payer {
         Payer::Account => {
-            let name = SignedIn::of(portal, parts).ok()?.session.account.name;
+            let name = SignedIn::from_session(portal, parts)
+                .ok()?
+                .session
+                .account
+                .name;
             (name.clone(), name)
         }
         Payer::Token => {
@@ -104,8 +108,8 @@ fn customer_of(view: &dyn KvRead, account: &str) -> Result<Option<String>, KvErr
 }
 
 impl SignedIn {
-    fn of(portal: &Portal, parts: &Parts) -> Result<Self, Problem> {
-        let client = Client::of(parts)?;
+    fn from_session(portal: &Portal, parts: &Parts) -> Result<Self, Problem> {
+        let client = Client::from_parts(parts)?;
         let text = cookie(&parts.headers, COOKIE).ok_or(Problem::NotSignedIn)?;
         let session = portal.session_key()?.read(&portal.cluster, text, now())?;
         let session = session.ok_or(Problem::NotSignedIn)?;

@@ -12,7 +12,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::{Domain, MessageId, Timestamp};
-use holdfast_operations::whereabouts::{self, Recipient, Tried};
+use holdfast_operations::whereabouts::{self, FailedTries, Recipient};
 
 use crate::page::count;
 
@@ -27,7 +27,7 @@ struct Answers {
     voters: usize,
     nodes: Vec<NodeLog>,
     /// The failed connections and the next attempt for each domain.
-    tries: HashMap<String, Tried>,
+    tries: HashMap<String, FailedTries>,
 }
 
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ impl Copies {
         loop {
             let reports = cluster.reports_with_tries().await;
             let voters = reports.iter().filter(|report| report.member.voter).count();
-            let tries = Tried::by_domain(&reports, |_| true);
+            let tries = FailedTries::by_domain(&reports, |_| true);
             let nodes = reports.into_iter().filter_map(|report| {
                 let last = report.status.ok()?.last_log?.index;
                 let region = report.member.region;
@@ -61,7 +61,7 @@ impl Copies {
 
     /// `3 servers in 3 regions`: the nodes that have answered and have the message. Never less than a majority, because
     /// the message is committed.
-    pub(crate) fn of(&self, seq: Seq) -> String {
+    pub(crate) fn in_words(&self, seq: Seq) -> String {
         copies(&self.0.load(), seq)
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct Grace {
 }
 
 impl Grace {
-    pub(crate) fn of(
+    pub(crate) fn read(
         portal: &Portal,
         view: &dyn KvRead,
         domain: &Domain,
@@ -55,7 +55,7 @@ pub(crate) async fn end(
     seen: Timestamp,
 ) -> Result<Grace, Problem> {
     portal.cluster.read_barrier().await;
-    let running = Grace::of(portal, &portal.cluster.view(), domain)?;
+    let running = Grace::read(portal, &portal.cluster.view(), domain)?;
     let grace = running.filter(|grace| grace.since == seen).ok_or_else(|| {
         let why =
             "this day of grace is over, or the queue lifetime was changed again. Look at it again";

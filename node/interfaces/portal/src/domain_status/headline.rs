@@ -121,10 +121,10 @@ struct MainPoint {
 impl Summary {
     pub(crate) fn read(portal: &Portal, record: &DomainRecord) -> Result<Self, KvError> {
         let status = DomainStatus::read(portal, record)?;
-        Ok(Self::of(record.name.clone(), status))
+        Ok(Self::new(record.name.clone(), status))
     }
 
-    fn of(domain: Domain, status: DomainStatus) -> Self {
+    fn new(domain: Domain, status: DomainStatus) -> Self {
         let MainPoint {
             state,
             headline,
@@ -133,7 +133,7 @@ impl Summary {
         let text = Sentence::paragraph(sentences);
         let text = Sentence::paragraph([text].into_iter().chain(further_points(&status, state)));
         let problems = || status.state.problems.iter();
-        let alarm_of = |problem| Alarm::of(&domain, problem, status.now);
+        let alarm_of = |problem| Alarm::from_problem(&domain, problem, status.now);
         let alarm = problems().find_map(alarm_of);
         let other = problems().find(|problem| alarm_of(problem).is_none());
         let least = if alarm.is_some() {
@@ -144,7 +144,7 @@ impl Summary {
         Self {
             tone: other.map_or(least, |it| it.kind.colour().into()),
             reasons: reasons(&status),
-            remarks: other_problems::of(&domain, &status),
+            remarks: other_problems::remarks(&domain, &status),
             domain,
             alarm,
             state,
@@ -196,7 +196,11 @@ impl Summary {
 }
 
 impl Alarm {
-    fn of(domain: &Domain, Problem { since, kind }: &Problem, now: Timestamp) -> Option<Self> {
+    fn from_problem(
+        domain: &Domain,
+        Problem { since, kind }: &Problem,
+        now: Timestamp,
+    ) -> Option<Self> {
         let is_new = matches!(kind, Kind::Unprotected { was_protected, .. } if !was_protected);
         let headline = match kind {
             Kind::NotAccepting(_) => "No new mail is accepted now",

@@ -75,11 +75,11 @@ pub(super) struct Bounced {
 }
 
 impl Bounced {
-    fn of(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Option<Self>, KvError> {
+    fn read(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Option<Self>, KvError> {
         let Some(counted_since) = query::usage_since(view)? else {
             return Ok(None);
         };
-        let month = Month::of(now);
+        let month = Month::containing(now);
         let usage = query::own_usage(view, domain, month)?;
         Ok(Some(Self {
             messages: usage.map_or(0, |usage| usage.returned.messages),
@@ -103,8 +103,11 @@ pub(super) fn tally(portal: &Portal, view: &dyn KvRead, domain: &Domain) -> Resu
 
 /// The last month counts too, so that the first of a month does not hide yesterday's bounces.
 fn has_only_delivered(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
-    let this = Month::of(now);
-    for month in [this, Month::of(Timestamp(this.start().0.saturating_sub(1)))] {
+    let this = Month::containing(now);
+    for month in [
+        this,
+        Month::containing(Timestamp(this.start().0.saturating_sub(1))),
+    ] {
         let usage = query::own_usage(view, domain, month)?;
         if usage.is_some_and(|usage| usage.returned.messages + usage.discarded.messages > 0) {
             return Ok(false);
@@ -126,19 +129,19 @@ impl DomainStatus {
         let session = query::receive_session(&view, domain)?.filter(|here| now < here.until);
         let refused = query::refused(&view, domain, 1)?;
         Ok(Self {
-            state: States::new(&view, &portal.cluster.service(), now).of(domain)?,
+            state: States::new(&view, &portal.cluster.service(), now).for_domain(domain)?,
             primary: explain::destination(&view, record)?,
             by_mx: query::route(&view, domain)?.by_mx,
             has_list: policy.listed_only && !query::recipients(&view, domain, None, 1)?.is_empty(),
             tally: tally(portal, &view, domain)?,
             quota_usage: query::quota_used(&view, domain)?,
-            fates: query::own_usage(&view, domain, Month::of(now))?
+            fates: query::own_usage(&view, domain, Month::containing(now))?
                 .map_or_else(FateCounts::default, |usage| usage.fates),
             has_only_delivered: has_only_delivered(&view, domain, now)?,
-            grace: Grace::of(portal, &view, domain)?,
+            grace: Grace::read(portal, &view, domain)?,
             loss: query::loss(&view, domain)?,
             charged: query::charged(&view, domain)?,
-            bounced: Bounced::of(&view, domain, now)?,
+            bounced: Bounced::read(&view, domain, now)?,
             delivered: reach
                 .as_ref()
                 .filter(|reach| is_back(reach))
@@ -156,7 +159,7 @@ impl DomainStatus {
                 .filter(|_| oldest.is_some()),
             copies: oldest
                 .as_ref()
-                .map_or_else(String::new, |first| portal.copies.of(first.seq)),
+                .map_or_else(String::new, |first| portal.copies.in_words(first.seq)),
             last_reply: oldest.map_or_else(String::new, |first| first.last_reply),
             receiving_at: session.map(|here| here.to.to_string()),
             is_retried: refused
@@ -180,7 +183,7 @@ impl DomainStatus {
 
     /// Whether all mail that the cluster has accepted lately was delivered.
     pub(super) fn is_all_delivered(&self) -> bool {
-        let is_empty = |state| self.tally.of(state) == 0;
+        let is_empty = |state| self.tally.in_state(state) == 0;
         self.has_only_delivered
             && self.charged.messages == 0
             && mail_search::State::UNDELIVERED.into_iter().all(is_empty)

@@ -21,7 +21,7 @@ pub(crate) struct Remark {
 }
 
 /// The domain's boxes, the most severe first.
-pub(crate) fn of(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
+pub(crate) fn remarks(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
     let problems = status.state.problems.iter();
     let mut remarks: Vec<Remark> = problems
         .filter_map(|it| of_problem(domain, status, &it.kind))
@@ -42,7 +42,7 @@ pub(crate) fn of(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
         ),
     ];
     for (state, named, how, link) in ended {
-        let messages = status.tally.of(state);
+        let messages = status.tally.in_state(state);
         if messages > named {
             remarks.push(Remark {
                 tone: Tone::Plain,

@@ -21,9 +21,9 @@ const KEPT: Duration = Duration::from_secs(3600);
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub(crate) struct DmarcCache(Mutex<HashMap<Domain, Known>>);
+pub(crate) struct DmarcCache(Mutex<HashMap<Domain, CachedDmarc>>);
 
-struct Known {
+struct CachedDmarc {
     asked_at: Instant,
     /// Whether the domain had an active DKIM key. A change of that invalidates the verdict.
     is_signing: bool,
@@ -73,7 +73,7 @@ impl DmarcCache {
         all.retain(|_, it| it.asked_at.elapsed() < KEPT);
         all.insert(
             domain.clone(),
-            Known {
+            CachedDmarc {
                 asked_at: Instant::now(),
                 is_signing,
                 check: check.clone(),

@@ -67,7 +67,7 @@ pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
 ) -> Result<Json<Suggestions>, Problem> {
-    let book = AddressBook::of(&portal, &visitor).await?;
+    let book = AddressBook::read(&portal, &visitor).await?;
     let written = |all: &[Contact]| Vec::from_iter(all.iter().map(|it| it.mailbox.to_string()));
     Ok(Json(Suggestions {
         colleagues: written(&book.colleagues),
@@ -88,7 +88,7 @@ pub(super) async fn complete(
     if lists.iter().all(|typed| bare_names(typed).is_empty()) {
         return Ok(());
     }
-    let book = AddressBook::of(portal, visitor).await?;
+    let book = AddressBook::read(portal, visitor).await?;
     let doubts = Vec::from_iter(
         lists
             .into_iter()
@@ -102,7 +102,7 @@ pub(super) async fn complete(
 }
 
 impl AddressBook {
-    async fn of(portal: &Portal, visitor: &Visitor) -> Result<Self, KvError> {
+    async fn read(portal: &Portal, visitor: &Visitor) -> Result<Self, KvError> {
         let senders = proven_senders(portal, visitor).await?;
         let domain = &visitor.domain;
         let read = || colleagues(&portal.cluster.view(), domain);

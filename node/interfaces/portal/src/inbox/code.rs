@@ -15,7 +15,7 @@ pub(crate) fn read_nonce(text: &str) -> Result<u128, Problem> {
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Problem> {
-    let mut octets = [0; N];
-    getrandom::fill(&mut octets).map_err(Problem::unable)?;
-    Ok(octets)
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(Problem::unable)?;
+    Ok(bytes)
 }

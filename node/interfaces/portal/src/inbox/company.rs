@@ -37,7 +37,7 @@ pub(crate) async fn signed_in(
         Ok((subject, address)) => (linked::subject(subject), address),
         Err(why) => return refuse(identity, &why),
     };
-    let client = Client::of(parts)?;
+    let client = Client::from_parts(parts)?;
     portal.cluster.read_barrier().await;
     let found = company::person(
         &portal.cluster.view(),

@@ -143,7 +143,7 @@ async fn prefilled(
     } = opened.decode(portal, memory, Fill(how)).await??.answer;
     let view = portal.cluster.view();
     let row = reader.rows(&view, id)?.swap_remove(0);
-    let is_sent = Sent::of(
+    let is_sent = Sent::read(
         &view,
         &portal.copies,
         visitor,
@@ -187,7 +187,7 @@ async fn prefilled(
         let offered = files
             .iter()
             .take(OFFERED_MAX)
-            .map(|it| (format!("{} ({})", it.name, bytes(it.octets as u64)), true));
+            .map(|it| (format!("{} ({})", it.name, bytes(it.bytes as u64)), true));
         let forwarded = if has_html || !files.is_empty() {
             id.to_string()
         } else {
@@ -242,7 +242,7 @@ pub(super) async fn page(
 }
 
 impl Form {
-    pub(super) fn of(fields: &Fields) -> Self {
+    pub(super) fn from_fields(fields: &Fields) -> Self {
         let line = |name| fields.get(name).chars().take(LINE_CHARACTERS_MAX).collect();
         let field = |name| fields.get(name).to_owned();
         let offered = |number: usize| {

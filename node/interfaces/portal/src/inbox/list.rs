@@ -182,7 +182,7 @@ impl List<'_> {
         loop {
             let found = newest(self.portal, self.visitor, before, PAGE).await?;
             for row in &found.rows {
-                let sent = Sent::of(
+                let sent = Sent::read(
                     &self.portal.cluster.view(),
                     &self.portal.copies,
                     self.visitor,

@@ -51,7 +51,7 @@ fn is_writer(inbox: &Address, joined_at: Option<Timestamp>, envelope: &Envelope)
 
 impl Sent {
     /// `None`: the inbox has only received the message.
-    pub(crate) fn of(
+    pub(crate) fn read(
         view: &dyn KvRead,
         copies: &Copies,
         visitor: &Visitor,
@@ -89,7 +89,8 @@ impl Sent {
                 .domains()
                 .any(|(domain, _)| to.address.domain() == Some(domain));
             let sent_at = envelope.received_at;
-            let mut recipient = Recipient::of(found, is_colleague, Reader::Sender, sent_at, now);
+            let mut recipient =
+                Recipient::from_whereabouts(found, is_colleague, Reader::Sender, sent_at, now);
             match recipient.state {
                 State::WithColleague => {
                     recipient.says =

@@ -20,7 +20,7 @@ use holdfast_message::Summarizer;
 use holdfast_system::spawn;
 
 /// The size of the pieces in which the content is stored, as a client would send it.
-const PIECE_OCTETS: usize = 64 << 10;
+const PIECE_BYTES: usize = 64 << 10;
 
 pub(super) struct Written {
     /// The message counts for this account's limits.
@@ -129,7 +129,7 @@ pub(super) async fn submit(
         only_recipient: None,
     });
     let pieces = content
-        .chunks(PIECE_OCTETS)
+        .chunks(PIECE_BYTES)
         .map(|piece| content.slice_ref(piece));
     let stored = std::iter::once(Bytes::from(line))
         .chain(pieces)

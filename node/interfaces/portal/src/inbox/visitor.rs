@@ -31,9 +31,9 @@ const COOKIE: &str = "__Host-holdfast-inbox";
 /// Separates the sessions in the cookie. No session contains this character.
 const SEPARATOR: &str = ".";
 
-/// A browser stores at most 4,096 octets of a cookie. Beyond these limits the oldest session is dropped.
+/// A browser stores at most 4,096 bytes of a cookie. Beyond these limits the oldest session is dropped.
 const SESSIONS_MAX: usize = 12;
-const COOKIE_OCTETS_MAX: usize = 3_900;
+const COOKIE_BYTES_MAX: usize = 3_900;
 
 /// One inbox's part of the cookie. Its key may have expired or been revoked.
 pub(crate) struct Session {
@@ -125,9 +125,12 @@ impl Visitor {
         let mut all = Vec::new();
         let mut browser_sessions = Vec::new();
         for session in sessions(portal, parts)? {
-            if let Some(visitor) =
-                Self::with_key(portal, &session.address, &session.hash, Client::of(parts)?)?
-            {
+            if let Some(visitor) = Self::with_key(
+                portal,
+                &session.address,
+                &session.hash,
+                Client::from_parts(parts)?,
+            )? {
                 browser_sessions.push((visitor.name(), session.sealed));
                 all.push(Self {
                     form_key: session.form_key,
@@ -342,10 +345,10 @@ impl Visitor {
             Some(former) => *former = session,
             None => self.browser_sessions.push(session),
         }
-        let octets =
+        let bytes =
             |all: &[(String, String)]| all.iter().map(|(_, it)| it.len() + 1).sum::<usize>();
         while self.browser_sessions.len() > SESSIONS_MAX
-            || octets(&self.browser_sessions) > COOKIE_OCTETS_MAX
+            || bytes(&self.browser_sessions) > COOKIE_BYTES_MAX
         {
             self.browser_sessions.remove(0);
         }

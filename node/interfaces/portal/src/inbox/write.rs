@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::acceptor::NotAccepted;
-use holdfast_decoder::Done;
+use holdfast_decoder::JobResult;
 use holdfast_decoder::messages::{Compose, File, Forward, Forwarded, Recipients};
 use holdfast_inbound::submission::Rejected;
 use holdfast_ledger::customers::inbox::NEW_KEYS_MAX;
@@ -28,10 +28,10 @@ use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Revocations, Size};
 use crate::web::{Reservation, TruncatedFields, bulk};
 
 /// The limit for all attachments together. In base64 that is about 25 MB, which most servers accept.
-const FILES_OCTETS_MAX: usize = 18_000_000;
+const FILES_BYTES_MAX: usize = 18_000_000;
 
 /// The limit for the text. It leaves room to quote the longest message that a page shows.
-const TEXT_OCTETS_MAX: usize = 4 << 20;
+const TEXT_BYTES_MAX: usize = 4 << 20;
 
 pub(super) const COST: Cost = Cost {
     payer: Payer::Link,
@@ -43,22 +43,22 @@ pub(super) const COST: Cost = Cost {
     revocations: Revocations::None,
     input: Input::Form(
         Size {
-            octets: FILES_OCTETS_MAX + TEXT_OCTETS_MAX,
+            bytes: FILES_BYTES_MAX + TEXT_BYTES_MAX,
             time: crate::costs::BODY_TIME_MAX,
             // The fields, and the encoded message.
             copies: 3,
             too_large: "its attachments are larger than 18 MB. Go back, and choose smaller ones",
         },
         FieldSizes {
-            each: FIELD_OCTETS_MAX,
+            each: FIELD_BYTES_MAX,
             except: &[
                 ("name", 4 * LINE_CHARACTERS_MAX),
                 ("subject", 4 * LINE_CHARACTERS_MAX),
-                ("to", LIST_OCTETS_MAX),
-                ("cc", LIST_OCTETS_MAX),
-                ("bcc", LIST_OCTETS_MAX),
-                ("text", TEXT_OCTETS_MAX),
-                ("references", REFERENCES_OCTETS_MAX),
+                ("to", LIST_BYTES_MAX),
+                ("cc", LIST_BYTES_MAX),
+                ("bcc", LIST_BYTES_MAX),
+                ("text", TEXT_BYTES_MAX),
+                ("references", REFERENCES_BYTES_MAX),
                 ("origin", 12 * LINE_CHARACTERS_MAX + 100),
             ],
         },
@@ -68,13 +68,13 @@ pub(super) const COST: Cost = Cost {
 };
 
 /// The limit for each of To, Cc and Bcc.
-const LIST_OCTETS_MAX: usize = 64 << 10;
+const LIST_BYTES_MAX: usize = 64 << 10;
 
-/// A reply has 20 ids of 900 octets at most.
-const REFERENCES_OCTETS_MAX: usize = 20 << 10;
+/// A reply has 20 ids of 900 bytes at most.
+const REFERENCES_BYTES_MAX: usize = 20 << 10;
 
 /// The limit for other fields: an address, a hash or a file name.
-const FIELD_OCTETS_MAX: usize = 1 << 10;
+const FIELD_BYTES_MAX: usize = 1 << 10;
 
 /// How long the response waits for the mark "answered", so that the next page can show it.
 const MARK_TIME_MAX: Duration = Duration::from_secs(2);
@@ -98,13 +98,13 @@ pub(super) async fn send(
             if rejection.status().is_redirection() =>
         {
             let frame = Frame::of_inbox_sign_in();
-            let form = Form::of(&fields);
+            let form = Form::from_fields(&fields);
             let page = render(&Ended { frame, form })?;
             return Ok((StatusCode::UNAUTHORIZED, page).into_response());
         }
         (Err(rejection), _) => return Ok(rejection),
     };
-    let mut form = Form::of(&fields);
+    let mut form = Form::from_fields(&fields);
     let submitted = async {
         visitor.check_form(&fields)?;
         if let Some(why) = truncated.iter().find_map(|name| too_long(name)) {
@@ -168,7 +168,7 @@ async fn submit(
         .find(|(it, _)| form.from.is_empty() || it.to_unicode() == form.from);
     let (from, alias) =
         chosen.ok_or_else(|| Problem::Wrong(format!("you may not write as {:.100}", form.from)))?;
-    let Done {
+    let JobResult {
         answer: mut along,
         output,
     } = forwarded(portal, visitor, form, memory).await?;
@@ -177,7 +177,7 @@ async fn submit(
         along
             .files
             .iter()
-            .filter_map(|it| rest.split_off(..it.octets)),
+            .filter_map(|it| rest.split_off(..it.bytes)),
     );
     for file in fields.files("file") {
         let name = file.name.clone();
@@ -185,12 +185,12 @@ async fn submit(
         along.files.push(File {
             name,
             media_type,
-            octets: file.content.len(),
+            bytes: file.content.len(),
             ..File::default()
         });
         contents.push(&file.content);
     }
-    if along.files.iter().map(|it| it.octets).sum::<usize>() > FILES_OCTETS_MAX {
+    if along.files.iter().map(|it| it.bytes).sum::<usize>() > FILES_BYTES_MAX {
         return Err(Problem::Wrong(too_large()));
     }
     if form.subject.is_empty()
@@ -305,9 +305,9 @@ async fn forwarded(
     visitor: &Visitor,
     form: &Form,
     memory: &Reservation,
-) -> Result<Done<Forwarded>, Problem> {
+) -> Result<JobResult<Forwarded>, Problem> {
     if form.forwarded.is_empty() {
-        return Ok(Done {
+        return Ok(JobResult {
             answer: Forwarded::default(),
             output: Vec::new(),
         });
@@ -338,7 +338,7 @@ async fn forwarded(
 fn too_large() -> String {
     format!(
         "its attachments are larger than {}. Leave some out",
-        bytes(FILES_OCTETS_MAX as u64)
+        bytes(FILES_BYTES_MAX as u64)
     )
 }
 
@@ -371,7 +371,7 @@ mod tests {
         let each = format!("{} <{}@b.example>,", "n".repeat(590), "a".repeat(50));
         let draft = Draft {
             to: mailboxes(&each.repeat(RECIPIENTS_MAX)).unwrap(),
-            references: vec!["a".to_owned(); REFERENCES_OCTETS_MAX / 2],
+            references: vec!["a".to_owned(); REFERENCES_BYTES_MAX / 2],
             ..Draft::default()
         };
         assert!(draft.write().len() < 256 << 10);

@@ -85,7 +85,7 @@ impl Frame {
         navigation::settings_tab(self.tab)
     }
 
-    pub(super) fn of(who: &SignedIn, domain: &str, tab: &'static str) -> Self {
+    pub(super) fn new(who: &SignedIn, domain: &str, tab: &'static str) -> Self {
         Self {
             who: who.session.account.name.clone(),
             key: who.session.form_key.clone(),

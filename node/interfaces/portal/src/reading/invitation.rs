@@ -18,7 +18,7 @@ pub(super) struct Event {
 }
 
 impl Event {
-    pub(super) fn of(facts: Invitation) -> Self {
+    pub(super) fn new(facts: Invitation) -> Self {
         let [begins, ends] = [&facts.begins, &facts.ends].map(|it| it.as_ref().map(resolved));
         let answers = facts
             .answers

@@ -20,7 +20,7 @@ use axum::routing::get;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
 use holdfast_decoder::messages::{Read, Searched, Take, TooComplex};
-use holdfast_decoder::{Done, Failed};
+use holdfast_decoder::{Failed, JobResult};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::{Domain, Envelope, MessageId};
@@ -37,7 +37,7 @@ use crate::web::cost::Payer;
 use crate::web::{Reservation, Routes};
 
 /// A larger message can only be downloaded.
-const MESSAGE_OCTETS_MAX: u64 = 64 << 20;
+const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 
 /// How deeply attached messages may be nested.
 const DEPTH_MAX: usize = 8;
@@ -91,7 +91,7 @@ pub(crate) struct ContentSearch<'a> {
 /// Why a message is not shown. The original can still be downloaded.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreadable {
-    #[error("it is larger than {} MB", MESSAGE_OCTETS_MAX >> 20)]
+    #[error("it is larger than {} MB", MESSAGE_BYTES_MAX >> 20)]
     Large,
     #[error("{0}")]
     Complex(TooComplex),
@@ -220,9 +220,9 @@ impl ReadableMessage {
         portal: &Portal,
         memory: &Reservation,
         what: T,
-    ) -> Result<Result<Done<T::Taken>, Unreadable>, Problem> {
+    ) -> Result<Result<JobResult<T::Taken>, Unreadable>, Problem> {
         let len = self.envelope.body.len;
-        if len > MESSAGE_OCTETS_MAX {
+        if len > MESSAGE_BYTES_MAX {
             return Ok(Err(Unreadable::Large));
         }
         // Reserve for input and result together, so that a decoder rarely has to wait for memory.
@@ -242,10 +242,10 @@ impl ReadableMessage {
             Err(Failed::TooCostly) => return Ok(Err(Unreadable::Costly)),
             ready => ready?,
         };
-        decoding.finish(2 * ready.octets()).await?;
-        let Done { answer, output } = in_own_task(ready.take()).await??;
+        decoding.finish(2 * ready.bytes()).await?;
+        let JobResult { answer, output } = in_own_task(ready.take()).await??;
         Ok(answer
-            .map(|answer| Done { answer, output })
+            .map(|answer| JobResult { answer, output })
             .map_err(Unreadable::Complex))
     }
 
@@ -365,7 +365,7 @@ fn of_account(
     name: &str,
 ) -> Result<(Reader, Frame, String), Problem> {
     let domain = who.domain(portal, name)?.name;
-    let frame = Frame::of(who, domain.as_str(), "mail");
+    let frame = Frame::new(who, domain.as_str(), "mail");
     let list = format!("/d/{domain}/mail");
     let reader = Reader::of_account(
         &portal.cluster.view(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use holdfast_decoder::messages::{File, Show, Shown};
+use holdfast_decoder::messages::{File, MessageView, Show};
 use holdfast_ledger::{Refusal, query};
 use holdfast_message::{Header, Level, Mailbox, ReplyTo, Sealed, Verdict, verdict};
 use holdfast_operations::mail_search::MailRow;
@@ -98,7 +98,7 @@ pub(super) async fn show(
             if !query::marks(&view, &visitor.domain, &visitor.inbox.name)?.is_read(row.seq) {
                 visitor.mark(&portal, vec![visitor.inbox.name.clone()], row.seq, false);
             }
-            Sent::of(&view, &portal.copies, visitor, row, now)?
+            Sent::read(&view, &portal.copies, visitor, row, now)?
         }
         _ => None,
     };
@@ -134,7 +134,7 @@ pub(super) async fn show(
                 .await?
             {
                 Ok(shown) => (
-                    Some(Content::of(
+                    Some(Content::new(
                         &portal,
                         &asked,
                         &opened,
@@ -149,7 +149,7 @@ pub(super) async fn show(
     };
     let is_attached = !asked.inside.is_empty();
     render(&Page {
-        links: Links::of(
+        links: Links::new(
             &asked,
             &search_text(&choice.q),
             sent.as_ref().is_some_and(|it| !it.is_received),
@@ -179,7 +179,7 @@ impl Page {
 }
 
 impl Links {
-    fn of(asked: &MessageRequest, search: &str, is_sent: bool) -> Self {
+    fn new(asked: &MessageRequest, search: &str, is_sent: bool) -> Self {
         let inside = &asked.inside[..];
         let list = |path: &str| asked.frame.link(with_parameter(path, "q", search));
         let own = with_parameter(&asked.link("", inside), "q", search);
@@ -204,11 +204,11 @@ impl Links {
 }
 
 impl Content {
-    fn of(
+    fn new(
         portal: &Portal,
         asked: &MessageRequest,
         opened: &ReadableMessage,
-        shown: Shown,
+        shown: MessageView,
         is_sent: bool,
     ) -> Self {
         let visitor = asked.reader.visitor.as_ref();
@@ -233,7 +233,7 @@ impl Content {
             String::new(),
         ));
         let attached = |(number, file): (usize, File)| Attached {
-            bytes: file.octets as u64,
+            bytes: file.bytes as u64,
             download: asked.link(&format!("/attachments/{number}"), inside),
             page: asked.link("", &[inside, &[number]].concat()),
             file,
@@ -257,7 +257,7 @@ impl Content {
             has_html: shown.has_html,
             has_remote_pictures: shown.has_remote_pictures,
             attachments: (1..).zip(shown.attachments).map(attached).collect(),
-            invitation: shown.invitation.map(Event::of),
+            invitation: shown.invitation.map(Event::new),
             sealed: shown.sealed,
         }
     }

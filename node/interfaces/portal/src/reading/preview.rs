@@ -23,7 +23,7 @@ use crate::Portal;
 use crate::page::Problem;
 
 /// So much of a message is decoded. A newsletter's text can follow long style sheets.
-const BEGINNING_OCTETS: usize = 128 << 10;
+const BEGINNING_BYTES: usize = 128 << 10;
 
 /// How long one list waits for all its first lines.
 const WAIT_MAX: Duration = Duration::from_millis(750);
@@ -32,7 +32,7 @@ const WAIT_MAX: Duration = Duration::from_millis(750);
 const OPEN_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The size of each of the cache's two generations. One has the first pages of about 400 inboxes.
-const GENERATION_OCTETS: usize = 6 << 20;
+const GENERATION_BYTES: usize = 6 << 20;
 
 const CACHED_FOR: Duration = Duration::from_secs(6 * 3600);
 const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -58,7 +58,7 @@ pub(crate) struct Previews {
 struct Cache {
     young: HashMap<MessageId, (Preview, Instant)>,
     old: HashMap<MessageId, (Preview, Instant)>,
-    young_octets: usize,
+    young_bytes: usize,
 }
 
 impl Reader {
@@ -137,10 +137,10 @@ async fn skim(portal: &Portal, opened: &ReadableMessage) -> Result<Preview, Prob
     let body = timeout(OPEN_TIME_MAX, opened.body(portal)).await;
     let mut body = body.map_err(not_read)??;
     let mut beginning = Vec::new();
-    while beginning.len() < BEGINNING_OCTETS
+    while beginning.len() < BEGINNING_BYTES
         && let Some(piece) = body.next().await.map_err(not_read)?
     {
-        let wanted = piece.len().min(BEGINNING_OCTETS - beginning.len());
+        let wanted = piece.len().min(BEGINNING_BYTES - beginning.len());
         beginning.extend_from_slice(&piece[..wanted]);
     }
     drop(body);
@@ -182,12 +182,12 @@ impl Cache {
 
     fn insert(&mut self, id: MessageId, preview: Preview, expiry: Instant) {
         // A hash table can be half empty.
-        let octets = 2 * size_of::<(MessageId, Preview, Instant)>() + preview.first_line.len();
-        if self.young_octets + octets > GENERATION_OCTETS {
+        let bytes = 2 * size_of::<(MessageId, Preview, Instant)>() + preview.first_line.len();
+        if self.young_bytes + bytes > GENERATION_BYTES {
             self.old = std::mem::take(&mut self.young);
-            self.young_octets = 0;
+            self.young_bytes = 0;
         }
-        self.young_octets += octets;
+        self.young_bytes += bytes;
         self.old.remove(&id);
         self.young.insert(id, (preview, expiry));
     }
@@ -202,7 +202,7 @@ mod tests {
         let mut cache = Cache::default();
         let now = Instant::now();
         let preview = Preview {
-            first_line: "a".repeat(GENERATION_OCTETS / 100),
+            first_line: "a".repeat(GENERATION_BYTES / 100),
             has_unclear_author: false,
         };
         for number in 0..500 {

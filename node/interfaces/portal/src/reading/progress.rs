@@ -62,7 +62,7 @@ impl Recipient {
         }
     }
 
-    pub(crate) fn of(
+    pub(crate) fn from_whereabouts(
         to: &whereabouts::Recipient,
         is_colleague: bool,
         reader: Reader,

@@ -54,7 +54,7 @@ pub(super) async fn show(
         }
     }
     render(&Page {
-        frame: Frame::of(&who, "", "account"),
+        frame: Frame::new(&who, "", "account"),
         lines,
         has_password: !account.password.is_empty(),
         has_totp: account.second_factor.is_some(),
@@ -73,7 +73,7 @@ pub(super) async fn change(
     confirm(&portal, &posted).await?;
     match posted.fields.get("do") {
         "link" => {
-            let intent = Intent::Link(Beginner::of(&who.session));
+            let intent = Intent::Link(Beginner::from_session(&who.session));
             let flow = flow_of(&portal, &headers)?;
             let begun = flow
                 .begin(&registration(&portal, &domain, &issuer), &intent, "")

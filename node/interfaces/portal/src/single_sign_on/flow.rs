@@ -34,12 +34,12 @@ pub(crate) enum Intent {
 pub(crate) struct Beginner(String);
 
 impl Beginner {
-    pub(crate) fn of(session: &Session) -> Self {
+    pub(crate) fn from_session(session: &Session) -> Self {
         Self(blake3::hash(session.text.as_bytes()).to_string())
     }
 
     pub(crate) fn check(&self, session: &Session) -> Result<(), Failure> {
-        (*self == Self::of(session))
+        (*self == Self::from_session(session))
             .then_some(())
             .ok_or(Failure::ForeignState)
     }
@@ -138,7 +138,7 @@ impl Flow<'_> {
         let browser = self.browser()?;
         match arrival.sign_in(self.cluster, &self.key, browser).await? {
             Admitted::Session(text) => Ok(text),
-            Admitted::NeedsCode(ticket) => Err(Halt::At(Step::of(Content::Code(ticket)))),
+            Admitted::NeedsCode(ticket) => Err(Halt::At(Step::from_content(Content::Code(ticket)))),
         }
     }
 
@@ -155,7 +155,7 @@ impl Flow<'_> {
             Ok(None) => Err(Failure::Late.into()),
             Err(NotSignedIn::Wrong) => {
                 let problem = "The code is wrong or was used already. After too many attempts, wait 15 minutes.";
-                let again = Step::of(Content::Code(attempt.ticket.to_owned()));
+                let again = Step::from_content(Content::Code(attempt.ticket.to_owned()));
                 Err(Halt::At(
                     again.with_problem(StatusCode::UNAUTHORIZED, problem),
                 ))
@@ -180,7 +180,9 @@ impl Departure {
         &self,
         show: fn(&Step) -> Result<Response, Problem>,
     ) -> Result<Response, Problem> {
-        self.with_cookie(show(&Step::of(Content::Forward(self.url.clone())))?)
+        self.with_cookie(show(&Step::from_content(Content::Forward(
+            self.url.clone(),
+        )))?)
     }
 
     /// With `SameSite=Strict`, the browser would come back from the issuer without the cookie.

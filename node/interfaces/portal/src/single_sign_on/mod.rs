@@ -77,7 +77,7 @@ pub(crate) fn inbox_url(portal: &Portal, domain: &Domain) -> String {
 
 /// Answers a form with a page that goes on to `url`.
 pub(crate) fn forward(url: &str) -> Result<Response, Problem> {
-    show(&Step::of(Content::Forward(url.to_owned())))
+    show(&Step::from_content(Content::Forward(url.to_owned())))
 }
 
 /// Begins a sign-in that opens nothing. The issuer may be a proposal.
@@ -88,7 +88,7 @@ pub(crate) async fn begin_test(
     domain: &Domain,
     issuer: &Issuer,
 ) -> Result<Result<Response, Failure>, Problem> {
-    let intent = Intent::Test(Beginner::of(&who.session), issuer.id);
+    let intent = Intent::Test(Beginner::from_session(&who.session), issuer.id);
     let flow = flow_of(portal, headers)?;
     match flow
         .begin(&registration(portal, domain, issuer), &intent, "")
@@ -103,7 +103,7 @@ async fn ask_for_domain(
     State(portal): State<Arc<Portal>>,
     Query(typed): Query<Typed>,
 ) -> Result<Response, Problem> {
-    let question = Step::of(Content::Domain(typed.domain.clone()));
+    let question = Step::from_content(Content::Domain(typed.domain.clone()));
     if typed.domain.is_empty() {
         return show(&question);
     }

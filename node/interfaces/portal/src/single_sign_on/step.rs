@@ -35,7 +35,7 @@ pub(crate) enum Halt {
 }
 
 impl Step {
-    pub(crate) fn of(content: Content) -> Self {
+    pub(crate) fn from_content(content: Content) -> Self {
         Self {
             title: match content {
                 Content::Domain(_) | Content::Forward(_) => "Sign in with your company",
@@ -76,7 +76,9 @@ impl Step {
 
 impl Halt {
     pub(crate) fn ended(status: StatusCode, problem: &str, detail: String) -> Self {
-        Self::At(Step::of(Content::Ended(detail, "/sign-in")).with_problem(status, problem))
+        Self::At(
+            Step::from_content(Content::Ended(detail, "/sign-in")).with_problem(status, problem),
+        )
     }
 
     /// The person begins again at `path`.

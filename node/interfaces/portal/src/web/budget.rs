@@ -11,7 +11,7 @@ use super::cost::Party;
 use super::shares::{Limits, Share, Shares};
 
 /// Work with more memory than this is large.
-const SMALL_OCTETS_MAX: u64 = 8 << 20;
+const SMALL_BYTES_MAX: u64 = 8 << 20;
 
 /// A request takes its shares in the order of these fields, and one of each at most. So requests cannot deadlock.
 pub(super) struct Budget {
@@ -50,13 +50,13 @@ impl Budget {
         })
     }
 
-    pub(super) async fn for_input(&self, party: &Party, octets: u64) -> Result<Share, Problem> {
-        let memory = if octets <= SMALL_OCTETS_MAX {
+    pub(super) async fn for_input(&self, party: &Party, bytes: u64) -> Result<Share, Problem> {
+        let memory = if bytes <= SMALL_BYTES_MAX {
             &self.small_inputs
         } else {
             &self.large_inputs
         };
-        memory.take(party, octets).await
+        memory.take(party, bytes).await
     }
 
     /// Waits for the memory that a route declares.
@@ -91,7 +91,7 @@ struct Reserved {
 
 #[derive(Default)]
 struct Held {
-    octets: u64,
+    bytes: u64,
     shares: Vec<Share>,
 }
 
@@ -107,42 +107,42 @@ impl Reservation {
         &self.0.party.customer
     }
 
-    /// Waits for the person's turn, and for `octets` beside the declared memory. They replace those of the request's
+    /// Waits for the person's turn, and for `bytes` beside the declared memory. They replace those of the request's
     /// previous message. A request that waits here has no share, so it holds up no page.
-    pub(crate) async fn for_decoding(&self, octets: u64) -> Result<Decoding<'_>, Problem> {
+    pub(crate) async fn for_decoding(&self, bytes: u64) -> Result<Decoding<'_>, Problem> {
         let reserved = &*self.0;
         *reserved.held.lock() = Held::default();
         let turn = reserved.budget.decoding.take(&reserved.party, 1).await?;
-        self.hold(reserved.declared + octets).await?;
+        self.hold(reserved.declared + bytes).await?;
         Ok(Decoding {
             reserved,
             _turn: turn,
         })
     }
 
-    /// Waits for `octets` in place of the declared memory, before the work begins.
-    pub(crate) async fn enlarge(&self, octets: u64) -> Result<(), Problem> {
+    /// Waits for `bytes` in place of the declared memory, before the work begins.
+    pub(crate) async fn enlarge(&self, bytes: u64) -> Result<(), Problem> {
         *self.0.held.lock() = Held::default();
-        self.hold(octets).await
+        self.hold(bytes).await
     }
 
-    async fn hold(&self, octets: u64) -> Result<(), Problem> {
-        let memory = if octets <= SMALL_OCTETS_MAX {
+    async fn hold(&self, bytes: u64) -> Result<(), Problem> {
+        let memory = if bytes <= SMALL_BYTES_MAX {
             &self.0.budget.small
         } else {
             &self.0.budget.large
         };
-        let shares = vec![memory.take(&self.0.party, octets).await?];
-        *self.0.held.lock() = Held { octets, shares };
+        let shares = vec![memory.take(&self.0.party, bytes).await?];
+        *self.0.held.lock() = Held { bytes, shares };
         Ok(())
     }
 }
 
 impl Decoding<'_> {
-    /// Ends the turn, and makes sure that the request has `octets` for the result.
-    pub(crate) async fn finish(self, octets: u64) -> Result<(), Problem> {
+    /// Ends the turn, and makes sure that the request has `bytes` for the result.
+    pub(crate) async fn finish(self, bytes: u64) -> Result<(), Problem> {
         let reserved = self.reserved;
-        let missing = octets.saturating_sub(reserved.held.lock().octets);
+        let missing = bytes.saturating_sub(reserved.held.lock().bytes);
         if missing > 0 {
             let results = &reserved.budget.results;
             let share = results.take(&reserved.party, missing).await?;
@@ -173,14 +173,14 @@ mod tests {
     const WORK: Duration = Duration::from_millis(200);
 
     /// Returns how long the request has waited.
-    async fn read(budget: &Arc<Budget>, person: String, octets: u64) -> Duration {
+    async fn read(budget: &Arc<Budget>, person: String, bytes: u64) -> Duration {
         let begun = Instant::now();
         let memory = budget.reserve(Party::named(&person), 1 << 20).await;
         let memory = memory.unwrap();
-        let decoding = memory.for_decoding(octets).await.unwrap();
+        let decoding = memory.for_decoding(bytes).await.unwrap();
         let waited = begun.elapsed();
         sleep(WORK).await;
-        decoding.finish(octets + (2 << 20)).await.unwrap();
+        decoding.finish(bytes + (2 << 20)).await.unwrap();
         waited
     }
 

@@ -3,7 +3,7 @@
 //! A socket or pipe moves 64 KiB at a time. A request would queue again behind all waiting pages for each such piece.
 
 use axum::body::Bytes;
-use holdfast_decoder::{Done, Job};
+use holdfast_decoder::{Job, JobResult};
 use holdfast_system::spawn;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,7 +22,7 @@ pub(crate) async fn decode<J: Job + 'static>(
     memory: &Reservation,
     job: J,
     input: Bytes,
-) -> Result<Done<J::Answer>, Problem> {
+) -> Result<JobResult<J::Answer>, Problem> {
     let customer = memory.customer().to_owned();
     let running = async move { holdfast_decoder::run(&customer, job, &[&input[..]]).await };
     Ok(in_own_task(running).await??)

@@ -12,7 +12,7 @@ use super::Problem;
 pub(crate) struct Client(pub IpAddr);
 
 impl Client {
-    pub(crate) fn of(parts: &Parts) -> Result<Self, Problem> {
+    pub(crate) fn from_parts(parts: &Parts) -> Result<Self, Problem> {
         let client = parts.extensions.get::<Self>().copied();
         client.ok_or_else(|| Problem::Unable("the connection has no address".to_owned()))
     }
@@ -22,7 +22,7 @@ impl<S: Sync> FromRequestParts<S> for Client {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        Self::of(parts)
+        Self::from_parts(parts)
     }
 }
 

@@ -11,7 +11,7 @@ use holdfast_message::form;
 use super::Problem;
 use super::cost::FieldSizes;
 
-/// Far more fields than any page has. The limit is needed because a field of one octet takes forty in memory.
+/// Far more fields than any page has. The limit is needed because a field of one byte takes forty in memory.
 const FIELDS_MAX: usize = 512;
 
 /// The fields of a form, in their order. Several fields can have the same name.
@@ -75,7 +75,7 @@ impl Fields {
     }
 
     #[cfg(test)]
-    pub(crate) fn of(fields: &[(&str, &str)]) -> Self {
+    pub(crate) fn from_pairs(fields: &[(&str, &str)]) -> Self {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let fields = fields.iter().map(owned).collect();
         let files = Vec::new();

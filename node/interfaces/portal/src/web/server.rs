@@ -44,8 +44,8 @@ const CLOSING_TIME_MAX: Duration = Duration::from_secs(2);
 /// The timeout for a TLS handshake, and for the head of a request. A slower client would block a connection slot.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Octets of a request's head, with its cookies. The node keeps them in memory for any client.
-const HEAD_OCTETS_MAX: usize = 32 * 1024;
+/// Bytes of a request's head, with its cookies. The node keeps them in memory for any client.
+const HEAD_BYTES_MAX: usize = 32 * 1024;
 
 /// The headers of every response. They allow only the site's own scripts, styles and forms, and no framing. A response
 /// with untrusted content sets its own.
@@ -194,7 +194,7 @@ where
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(WAIT_MAX)
-        .max_buf_size(HEAD_OCTETS_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(stream, TowerToHyperService::new(service));
     tokio::pin!(connection);
     let ended = tokio::select! {
@@ -215,7 +215,7 @@ where
 
 async fn answer(site: Site, request: Request<Body>) -> Result<Response, Infallible> {
     let (head, body) = request.into_parts();
-    let (body, unread) = Unread::of(body);
+    let (body, unread) = Unread::watch(body);
     let request = Request::from_parts(head, body);
     let answered = site.requests.drive(site.router.oneshot(request)).await;
     let Ok(mut response) = answered.unwrap_or_else(|busy| Ok((site.refusal)(busy.into())));
@@ -289,7 +289,7 @@ mod tests {
     /// The answers to a request for a missing page with a body of this length. A moment after its head, the client sends
     /// `later`.
     async fn answers(length: usize, later: &str) -> String {
-        let (mut client, server) = tokio::io::duplex(HEAD_OCTETS_MAX);
+        let (mut client, server) = tokio::io::duplex(HEAD_BYTES_MAX);
         let stop = CancellationToken::new();
         let server = serve_http(TokioIo::new(server), site(Router::new()), browser(), stop);
         let client = async {

@@ -21,7 +21,7 @@ use super::Problem;
 use super::cost::Party;
 use super::shares::{Limits, Share, Shares};
 
-const DISK_OCTETS_MAX: u64 = 16 << 30;
+const DISK_BYTES_MAX: u64 = 16 << 30;
 
 /// The limits of the disk count in millionths of its spare space, because that space changes. Each direction has its
 /// own part, so that waiting uploads stop no download.
@@ -37,24 +37,24 @@ const DISK_FOR_RESPONSES: Limits = Limits {
     all: 400_000,
 };
 
-/// Octets of memory for files that do not fit on the disk.
+/// Bytes of memory for files that do not fit on the disk.
 const MEMORY_FOR_FILES: Limits = Limits {
     person: 16 << 20,
     customer: 40 << 20,
     all: 64 << 20,
 };
 
-/// The same for responses of up to [`PAGE_OCTETS_MAX`], so that files cannot take their room.
+/// The same for responses of up to [`PAGE_BYTES_MAX`], so that files cannot take their room.
 const MEMORY_FOR_PAGES: Limits = Limits {
     person: 2 << 20,
     customer: 8 << 20,
     all: 24 << 20,
 };
-const PAGE_OCTETS_MAX: usize = 1 << 20;
+const PAGE_BYTES_MAX: usize = 1 << 20;
 
 const CHECK_DISK_EVERY: Duration = Duration::from_secs(1);
 
-/// The octets that new files may take. `None`: mail needs the space of the existing files too.
+/// The bytes that new files may take. `None`: mail needs the space of the existing files too.
 type Spare = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
 pub(crate) struct Spool {
@@ -71,7 +71,7 @@ pub(crate) struct Spool {
 /// One body. Dropping it frees its room.
 pub(super) struct Spooled {
     content: Content,
-    octets: usize,
+    bytes: usize,
     _room: Share,
 }
 
@@ -103,17 +103,13 @@ impl Spool {
     }
 
     /// Waits for room for a whole upload, so that an upload that has begun can end.
-    pub(super) async fn for_upload(
-        &self,
-        party: &Party,
-        octets: usize,
-    ) -> Result<Spooled, Problem> {
-        if let Some(part) = self.part_of_disk(octets, DISK_FOR_UPLOADS) {
+    pub(super) async fn for_upload(&self, party: &Party, bytes: usize) -> Result<Spooled, Problem> {
+        if let Some(part) = self.part_of_disk(bytes, DISK_FOR_UPLOADS) {
             let room = self.disk_for_uploads.take(party, part).await?;
             return self.file(room).await;
         }
-        let room = self.memory_for_files.take(party, octets as u64).await?;
-        Ok(Spooled::in_memory(octets, room))
+        let room = self.memory_for_files.take(party, bytes as u64).await?;
+        Ok(Spooled::in_memory(bytes, room))
     }
 
     /// Stores a response. This does not wait for room, because the response would stay in memory meanwhile.
@@ -127,14 +123,14 @@ impl Spool {
         if let Some(known) = known.filter(|known| known.is_readable()) {
             return Ok(known);
         }
-        let octets = content.len();
-        let part = self.part_of_disk(octets, DISK_FOR_RESPONSES);
+        let bytes = content.len();
+        let part = self.part_of_disk(bytes, DISK_FOR_RESPONSES);
         let mut spooled = match part.and_then(|part| self.disk_for_responses.try_take(party, part))
         {
             Some(room) => self.file(room).await?,
             None => {
-                let room = self.memory(octets).try_take(party, octets as u64);
-                Spooled::in_memory(octets, room.ok_or_else(Problem::busy)?)
+                let room = self.memory(bytes).try_take(party, bytes as u64);
+                Spooled::in_memory(bytes, room.ok_or_else(Problem::busy)?)
             }
         };
         spooled.append(content).await?;
@@ -145,15 +141,15 @@ impl Spool {
         Ok(spooled)
     }
 
-    /// `octets` as a part of [`WHOLE_DISK`]. `None`: they are more than a customer may take.
-    fn part_of_disk(&self, octets: usize, limits: Limits) -> Option<u64> {
-        let spare = (self.spare)()?.min(DISK_OCTETS_MAX);
-        let part = (octets as u64 * WHOLE_DISK).checked_div(spare)? + 1;
+    /// `bytes` as a part of [`WHOLE_DISK`]. `None`: they are more than a customer may take.
+    fn part_of_disk(&self, bytes: usize, limits: Limits) -> Option<u64> {
+        let spare = (self.spare)()?.min(DISK_BYTES_MAX);
+        let part = (bytes as u64 * WHOLE_DISK).checked_div(spare)? + 1;
         (part <= u64::from(limits.customer)).then_some(part)
     }
 
-    fn memory(&self, octets: usize) -> &Shares {
-        if octets <= PAGE_OCTETS_MAX {
+    fn memory(&self, bytes: usize) -> &Shares {
+        if bytes <= PAGE_BYTES_MAX {
             &self.memory_for_pages
         } else {
             &self.memory_for_files
@@ -164,7 +160,7 @@ impl Spool {
         let file = TemporaryFile::create(self.folder.clone(), self.spare.clone()).await;
         Ok(Spooled {
             content: Content::Disk(file.map_err(failed)?),
-            octets: 0,
+            bytes: 0,
             _room: room,
         })
     }
@@ -174,13 +170,13 @@ impl Spooled {
     fn in_memory(capacity: usize, room: Share) -> Self {
         Self {
             content: Content::Memory(Vec::with_capacity(capacity)),
-            octets: 0,
+            bytes: 0,
             _room: room,
         }
     }
 
-    pub(super) fn octets(&self) -> usize {
-        self.octets
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     fn is_readable(&self) -> bool {
@@ -191,7 +187,7 @@ impl Spooled {
     }
 
     pub(super) async fn append(&mut self, piece: Bytes) -> Result<(), Problem> {
-        self.octets += piece.len();
+        self.bytes += piece.len();
         match &mut self.content {
             Content::Disk(file) => file.with(move |mut file| file.write_all(&piece)).await?,
             Content::Memory(all) => all.extend_from_slice(&piece),
@@ -199,20 +195,20 @@ impl Spooled {
         Ok(())
     }
 
-    /// Reads up to `most` octets. The result is empty at the end.
+    /// Reads up to `most` bytes. The result is empty at the end.
     pub(super) async fn read(&self, from: usize, most: usize) -> Result<Bytes, Problem> {
-        let from = from.min(self.octets);
-        let octets = most.min(self.octets - from);
+        let from = from.min(self.bytes);
+        let bytes = most.min(self.bytes - from);
         match &self.content {
             Content::Disk(file) => {
                 let read = move |file: &File| {
-                    let mut piece = vec![0; octets];
+                    let mut piece = vec![0; bytes];
                     file.read_exact_at(&mut piece, from as u64)?;
                     Ok(Bytes::from(piece))
                 };
                 file.with(read).await
             }
-            Content::Memory(all) => Ok(Bytes::copy_from_slice(&all[from..from + octets])),
+            Content::Memory(all) => Ok(Bytes::copy_from_slice(&all[from..from + bytes])),
         }
     }
 }

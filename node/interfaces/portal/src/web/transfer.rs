@@ -18,7 +18,7 @@ use super::spool::{Spool, Spooled};
 use super::{Problem, WAIT_MAX};
 
 /// A shorter body stays in memory. The limit on connections bounds their total.
-pub(super) const PIECE_OCTETS: usize = 64 << 10;
+pub(super) const PIECE_BYTES: usize = 64 << 10;
 
 /// How much of a rejected body is read: 128 MiB.
 const DISCARDED_PIECES_MAX: usize = 2_048;
@@ -36,9 +36,9 @@ pub(super) async fn receive(
     party: &Party,
 ) -> Result<Received, Problem> {
     let announced = body.size_hint().exact();
-    let announced = announced.map(|octets| usize::try_from(octets).unwrap_or(usize::MAX));
+    let announced = announced.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     let mut upload = Upload(Some(body.into_data_stream()));
-    let most = announced.unwrap_or(size.octets);
+    let most = announced.unwrap_or(size.bytes);
     let received = upload.store(most, size, spool, party).await;
     if received.is_err() {
         upload.discard().await;
@@ -58,15 +58,15 @@ impl Upload {
         party: &Party,
     ) -> Result<Received, Problem> {
         let mut piece = self.piece(size.time).await?;
-        if most > size.octets || piece.len() > most {
+        if most > size.bytes || piece.len() > most {
             return Err(too_large(size));
         }
-        if piece.len() < PIECE_OCTETS {
+        if piece.len() < PIECE_BYTES {
             return Ok(Received::Small(piece));
         }
         let mut spooled = spool.for_upload(party, most).await?;
         while !piece.is_empty() {
-            if spooled.octets() + piece.len() > most {
+            if spooled.bytes() + piece.len() > most {
                 return Err(too_large(size));
             }
             spooled.append(piece).await?;
@@ -75,7 +75,7 @@ impl Upload {
         Ok(Received::Large(spooled))
     }
 
-    /// The next [`PIECE_OCTETS`] or a little more. A shorter piece is the last one.
+    /// The next [`PIECE_BYTES`] or a little more. A shorter piece is the last one.
     async fn piece(&mut self, time_max: Duration) -> Result<Bytes, Problem> {
         let Some(mut rest) = self.0.take() else {
             return Ok(Bytes::new());
@@ -84,7 +84,7 @@ impl Upload {
             let mut piece = Vec::new();
             while let Some(data) = rest.next().await {
                 piece.extend_from_slice(&data.map_err(|error| Problem::Wrong(error.to_string()))?);
-                if piece.len() >= PIECE_OCTETS {
+                if piece.len() >= PIECE_BYTES {
                     self.0 = Some(rest);
                     break;
                 }
@@ -107,7 +107,7 @@ impl Upload {
 
 fn too_large(size: Size) -> Problem {
     Problem::Wrong(match size.too_large {
-        "" => format!("the request is larger than {}", rounded(size.octets as u64)),
+        "" => format!("the request is larger than {}", rounded(size.bytes as u64)),
         text => text.to_owned(),
     })
 }
@@ -118,8 +118,8 @@ pub(super) async fn spool_response(
     spool: &Spool,
     party: &Party,
 ) -> Result<(), Problem> {
-    let octets = response.body().size_hint().exact();
-    let Some(octets) = octets.filter(|octets| *octets > PIECE_OCTETS as u64) else {
+    let bytes = response.body().size_hint().exact();
+    let Some(bytes) = bytes.filter(|bytes| *bytes > PIECE_BYTES as u64) else {
         return Ok(());
     };
     let content = to_bytes(mem::take(response.body_mut()), usize::MAX).await;
@@ -127,14 +127,14 @@ pub(super) async fn spool_response(
         .store(party, content.map_err(Problem::unable)?)
         .await?;
     let pieces = stream::try_unfold((spooled, 0), |(spooled, from)| async move {
-        let piece = spooled.read(from, PIECE_OCTETS).await;
+        let piece = spooled.read(from, PIECE_BYTES).await;
         let piece = piece.map_err(|problem| io::Error::other(problem.text()))?;
         let next = from + piece.len();
         Ok::<_, io::Error>((next > from).then_some((piece, (spooled, next))))
     });
     *response.body_mut() = Body::from_stream(pieces);
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_LENGTH, octets.into());
+    headers.insert(header::CONTENT_LENGTH, bytes.into());
     Ok(())
 }
 
@@ -178,13 +178,13 @@ mod tests {
     use super::*;
 
     const SIZE: Size = Size {
-        octets: 1_000_000,
+        bytes: 1_000_000,
         time: Duration::from_secs(60),
         copies: 0,
         too_large: "too large",
     };
 
-    /// Uploads `content` in parts of `part` octets, one in ten seconds.
+    /// Uploads `content` in parts of `part` bytes, one in ten seconds.
     async fn upload(content: &[u8], part: usize) -> Result<Bytes, Problem> {
         let parts = Vec::from_iter(content.chunks(part).map(Bytes::copy_from_slice));
         let body = Body::from_stream(stream::iter(parts).then(|part| async move {
@@ -200,10 +200,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_upload_arrives_whole_and_one_without_progress_ends() {
-        let content = Vec::from_iter((0..=SIZE.octets).map(|at| (at % 251) as u8));
-        for octets in [0, PIECE_OCTETS - 1, PIECE_OCTETS, SIZE.octets] {
-            let sent = &content[..octets];
-            assert!(upload(sent, 20_000).await.unwrap() == sent, "{octets}");
+        let content = Vec::from_iter((0..=SIZE.bytes).map(|at| (at % 251) as u8));
+        for bytes in [0, PIECE_BYTES - 1, PIECE_BYTES, SIZE.bytes] {
+            let sent = &content[..bytes];
+            assert!(upload(sent, 20_000).await.unwrap() == sent, "{bytes}");
         }
         for (part, why) in [(20_000, "too large"), (1_000, "took too long")] {
             let text = upload(&content, part).await.unwrap_err().text();

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 /// More than a form or a usual request of the API has.
-const OCTETS_MAX: usize = 16 * 1024;
+const BYTES_MAX: usize = 16 * 1024;
 
 /// A client sends a small body right after the head.
 const TIME_MAX: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ pub(super) struct Unread(oneshot::Receiver<Body>);
 
 impl Unread {
     /// Wraps `body` for the handler, so that its unread rest comes back here.
-    pub(super) fn of(body: Body) -> (Body, Self) {
+    pub(super) fn watch(body: Body) -> (Body, Self) {
         let (rest, unread) = oneshot::channel();
         let rest = Some(rest);
         (Body::new(Watched { body, rest }), Self(unread))
@@ -37,9 +37,9 @@ impl Unread {
         let Ok(rest) = self.0.try_recv() else {
             return;
         };
-        let is_read = rest.size_hint().lower() <= OCTETS_MAX as u64
+        let is_read = rest.size_hint().lower() <= BYTES_MAX as u64
             && matches!(
-                timeout(TIME_MAX, to_bytes(rest, OCTETS_MAX)).await,
+                timeout(TIME_MAX, to_bytes(rest, BYTES_MAX)).await,
                 Ok(Ok(_))
             );
         if !is_read {

@@ -36,7 +36,7 @@ const LOST_NOTES_SPAN: Duration = Duration::from_secs(60);
 
 /// Whether a sender got the `250`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum SenderAnswered {
     Yes,
     No,
     /// The sender is still waiting for the answer.
@@ -79,26 +79,26 @@ impl Answers {
         }
     }
 
-    fn heard(&self, message: MessageId) -> Heard {
+    fn heard(&self, message: MessageId) -> SenderAnswered {
         let state = self.state.lock();
         let lacks_note = |notes: &BTreeMap<_, _>| notes.get(&message) != Some(&Note::Answered);
         if state.waiting.contains_key(&message) {
-            Heard::NotYet
+            SenderAnswered::NotYet
         } else if state.unanswered.contains_key(&message)
             || state.notes.as_ref().is_some_and(lacks_note)
         {
-            Heard::No
+            SenderAnswered::No
         } else {
-            Heard::Yes
+            SenderAnswered::Yes
         }
     }
 
     pub(super) fn answer_peers(self: Arc<Self>, replica: &Replica) {
         replica.answer::<AskHeard, _>(move |_, request| {
             let heard = MessageId::from_bytes(&request.message).map(|id| match self.heard(id) {
-                Heard::Yes => Some(true),
-                Heard::No => Some(false),
-                Heard::NotYet => None,
+                SenderAnswered::Yes => Some(true),
+                SenderAnswered::No => Some(false),
+                SenderAnswered::NotYet => None,
             });
             let reply = heard.map(|heard| wire::HeardReply { heard });
             std::future::ready(reply.ok_or_else(|| "not the id of a message".to_owned()))
@@ -295,7 +295,7 @@ async fn record_answer(
 
 /// Whether the sender of a message got the answer of `node`. A silent node counts as "no": it has probably died, which
 /// is why the sender is trying here.
-pub(super) async fn ask(replica: &Replica, node: NodeId, message: MessageId) -> Heard {
+pub(super) async fn ask(replica: &Replica, node: NodeId, message: MessageId) -> SenderAnswered {
     if node == replica.me().id {
         return replica.0.acceptor.answers.heard(message);
     }
@@ -305,12 +305,12 @@ pub(super) async fn ask(replica: &Replica, node: NodeId, message: MessageId) -> 
     };
     let reply = replica.ask::<AskHeard>(node, request).await;
     match reply.map(|reply| reply.heard) {
-        Ok(Some(true)) => Heard::Yes,
-        Ok(Some(false)) => Heard::No,
-        Ok(None) => Heard::NotYet,
+        Ok(Some(true)) => SenderAnswered::Yes,
+        Ok(Some(false)) => SenderAnswered::No,
+        Ok(None) => SenderAnswered::NotYet,
         Err(why) => {
             tracing::info!(msg = %message, %node, "the node that accepted the message is silent, so an equal message counts as its repeat: {why}");
-            Heard::No
+            SenderAnswered::No
         }
     }
 }

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 
 use holdfast_mail::MessageId;
 
-/// The largest size of the file, octets: about 60,000 messages. A full file is rotated: it replaces the one that ends
+/// The largest size of the file, bytes: about 60,000 messages. A full file is rotated: it replaces the one that ends
 /// in `.old`.
-const FILE_OCTETS_MAX: u64 = 4 << 20;
+const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// The file's name is this prefix, followed by the content of [`BOOT_ID`].
 const PREFIX: &str = "answers.";
@@ -38,7 +38,7 @@ impl Note {
 pub(super) struct AnswersFile {
     path: PathBuf,
     file: Option<File>,
-    octets: u64,
+    bytes: u64,
 }
 
 impl AnswersFile {
@@ -51,7 +51,7 @@ impl AnswersFile {
         let mut file = Self {
             path: dir.join(format!("{PREFIX}{boot}")),
             file: None,
-            octets: 0,
+            bytes: 0,
         };
         if let Err(error) = file.take_over(dir).and_then(|()| file.reopen()) {
             tracing::warn!("no file for answers to senders, so mail may arrive twice: {error}");
@@ -80,7 +80,7 @@ impl AnswersFile {
             .create(true)
             .append(true)
             .open(&self.path)?;
-        self.octets = file.metadata()?.len();
+        self.bytes = file.metadata()?.len();
         self.file = Some(file);
         Ok(())
     }
@@ -90,7 +90,7 @@ impl AnswersFile {
     }
 
     pub(super) fn add(&mut self, note: Note, message: MessageId) -> io::Result<()> {
-        if self.octets >= FILE_OCTETS_MAX {
+        if self.bytes >= FILE_BYTES_MAX {
             fs::rename(&self.path, self.old())?;
             self.reopen()?;
         }
@@ -100,7 +100,7 @@ impl AnswersFile {
         // The line end comes first, because the previous line may be torn.
         let line = format!("\n{}{:032x}", note.sign(), message.0);
         file.write_all(line.as_bytes())?;
-        self.octets += line.len() as u64;
+        self.bytes += line.len() as u64;
         Ok(())
     }
 
@@ -145,7 +145,7 @@ mod tests {
             open("one").add(note, MessageId(id)).unwrap();
         }
         let mut full = open("one");
-        full.octets = FILE_OCTETS_MAX;
+        full.bytes = FILE_BYTES_MAX;
         full.add(Proposed, MessageId(3)).unwrap();
         assert_eq!(unanswered(&open("one")), [2, 3]);
         assert_eq!(unanswered(&open("two")), [2, 3]);
@@ -178,7 +178,7 @@ mod tests {
         file.add(Proposed, MessageId(1)).unwrap();
         file.add(Proposed, MessageId(2)).unwrap();
         let mut rotate = |note, id| {
-            file.octets = FILE_OCTETS_MAX;
+            file.bytes = FILE_BYTES_MAX;
             file.add(note, MessageId(id)).unwrap();
             unanswered(&file)
         };

@@ -8,7 +8,7 @@ use holdfast_mail::{MessageId, NodeId, mutant};
 use holdfast_system::{failpoint, random};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::answers::{self, Heard, PendingAnswer};
+use super::answers::{self, PendingAnswer, SenderAnswered};
 use super::{Fingerprint, Message, NotAccepted, OpenAnswer, Outcome, Receipt};
 use crate::{ProposeError, Replica};
 
@@ -151,9 +151,9 @@ impl Proposal<'_> {
     ) -> Result<(), ProposeError> {
         loop {
             match answers::ask(self.replica, node, attempt).await {
-                Heard::NotYet if Instant::now() < until => sleep(CONFIRMATION_POLL).await,
-                Heard::NotYet | Heard::Yes => return Ok(()),
-                Heard::No => {
+                SenderAnswered::NotYet if Instant::now() < until => sleep(CONFIRMATION_POLL).await,
+                SenderAnswered::NotYet | SenderAnswered::Yes => return Ok(()),
+                SenderAnswered::No => {
                     let answered = Command::Answered {
                         fingerprint,
                         message: attempt,

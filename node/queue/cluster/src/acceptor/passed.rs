@@ -16,7 +16,7 @@ use holdfast_mail::{Domain, MessageId, mutant};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::answers::{self, Heard};
+use super::answers::{self, SenderAnswered};
 use super::{Fingerprint, Message, OpenAnswer, Receipt};
 use crate::{PeerRequest, Replica, now};
 
@@ -92,7 +92,8 @@ impl Message {
             Ok(Some(last)) => {
                 last.is_unanswered
                     || self.level >= level::CONFIRMED_ANSWERS
-                        && answers::ask(replica, last.node, last.attempt).await != Heard::Yes
+                        && answers::ask(replica, last.node, last.attempt).await
+                            != SenderAnswered::Yes
             }
             Err(_) => true,
         }

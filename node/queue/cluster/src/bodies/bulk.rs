@@ -25,12 +25,12 @@ pub(crate) const BULK_BODIES: usize = 4 * STREAM_BODIES_MAX;
 const STEP_PIECES: usize = 16;
 
 /// Bodies by id, each with its length and digest if a row or an entry has them.
-pub(super) type Wanted = BTreeMap<MessageId, Option<BodyRef>>;
+pub(super) type WantedBodies = BTreeMap<MessageId, Option<BodyRef>>;
 
 /// Writes the bodies of one stream to the disk.
 struct Intake {
     receiver: Receiver,
-    wanted: Arc<Wanted>,
+    wanted: Arc<WantedBodies>,
     /// The body of the last piece.
     last: Option<MessageId>,
     /// The bodies that the peer has sent to their end.
@@ -43,7 +43,7 @@ impl Bodies {
     pub(super) async fn fetch_many(
         &self,
         source: u64,
-        wanted: &Wanted,
+        wanted: &WantedBodies,
     ) -> Result<BTreeSet<MessageId>, Status> {
         let ids: Vec<MessageId> = wanted.keys().copied().collect();
         let wanted = Arc::new(wanted.clone());
@@ -59,7 +59,7 @@ impl Bodies {
         &self,
         source: u64,
         ids: &[MessageId],
-        wanted: &Arc<Wanted>,
+        wanted: &Arc<WantedBodies>,
     ) -> Result<BTreeSet<MessageId>, Status> {
         let request = wire::PullManyRequest {
             envelope: self.0.peers.envelope(source),
@@ -87,7 +87,7 @@ impl Bodies {
         &self,
         source: u64,
         id: MessageId,
-        wanted: &Arc<Wanted>,
+        wanted: &Arc<WantedBodies>,
     ) -> Result<Vec<MessageId>, Status> {
         let request = wire::PullRequest {
             envelope: self.0.peers.envelope(source),
@@ -112,7 +112,7 @@ impl Bodies {
     async fn take_all(
         &self,
         pieces: Streaming<wire::BodyPiece>,
-        wanted: &Arc<Wanted>,
+        wanted: &Arc<WantedBodies>,
     ) -> Result<BTreeSet<MessageId>, Status> {
         let mut intake = Intake {
             receiver: Receiver::new(self.clone()),

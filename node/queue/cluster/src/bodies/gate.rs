@@ -14,7 +14,7 @@ use openraft::EntryPayload;
 use tokio::time::{Instant, timeout_at};
 
 use super::Bodies;
-use super::bulk::{BULK_BODIES, Wanted};
+use super::bulk::{BULK_BODIES, WantedBodies};
 use super::writer::PIECE_BYTES;
 use crate::raft::types::{Entry, Proposal};
 
@@ -178,7 +178,7 @@ async fn fetch_in_bulk(
     };
     for part in missing.chunks(BULK_BODIES) {
         let due = part.iter().map(|(body, _)| body).filter(is_due);
-        let mut wanted: Wanted = due.map(|body| (body.id, Some(*body))).collect();
+        let mut wanted: WantedBodies = due.map(|body| (body.id, Some(*body))).collect();
         // On a slow link, ask again for as long as bodies arrive.
         while !wanted.is_empty() && !bodies.is_disk_full() && !mutant("no-bulk-fetch") {
             let asked = wanted.len();

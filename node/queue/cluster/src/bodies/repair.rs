@@ -11,7 +11,7 @@ use holdfast_storage::End;
 use holdfast_system::blocking;
 use tokio::time::{Instant, sleep};
 
-use super::bulk::{BULK_BODIES, Wanted};
+use super::bulk::{BULK_BODIES, WantedBodies};
 use super::damage::{self, Unreadable};
 use super::inventory::{Depth, MissingBody};
 use super::{Bodies, Need, unreadable_state};
@@ -89,7 +89,7 @@ async fn fetch_missing(replica: &Replica) -> io::Result<()> {
 async fn fetch_from_peers(
     bodies: &Bodies,
     peers: &mut Vec<u64>,
-    mut wanted: Wanted,
+    mut wanted: WantedBodies,
 ) -> BTreeMap<MessageId, BTreeSet<u64>> {
     let me = BTreeSet::from([bodies.0.me]);
     let mut missing_on: BTreeMap<_, _> = wanted.keys().map(|id| (*id, me.clone())).collect();
@@ -118,8 +118,12 @@ async fn fetch_from_peers(
 
 impl Bodies {
     /// Forgets the bodies that are no longer needed, or that can be read here after all. Returns the others.
-    fn still_wanted(&self, lacks: &[MissingBody], applied: Option<u64>) -> io::Result<Wanted> {
-        let mut wanted = Wanted::new();
+    fn still_wanted(
+        &self,
+        lacks: &[MissingBody],
+        applied: Option<u64>,
+    ) -> io::Result<WantedBodies> {
+        let mut wanted = WantedBodies::new();
         for MissingBody { id, in_log } in lacks {
             let need = self.need(*id, in_log.map_or(0, |it| it.index), applied);
             let need = need.map_err(|error| io::Error::other(error.0))?;

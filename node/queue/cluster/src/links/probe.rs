@@ -72,7 +72,7 @@ async fn probe_connection(replica: &Replica, node: u64, purpose: Purpose) {
     let is_small = purpose == Purpose::Pulse;
     loop {
         let begun = Instant::now();
-        let address = replica.0.peers.addresses.of(node);
+        let address = replica.0.peers.addresses.for_node(node);
         let Some(answer) = wait_for_answer(replica, node, purpose).await else {
             links.with_link(node, |link| *link = Link::default());
             continue;
@@ -104,13 +104,13 @@ async fn wait_for_answer(
     purpose: Purpose,
 ) -> Option<Result<u32, String>> {
     let addresses = &replica.0.peers.addresses;
-    let address = addresses.of(node);
+    let address = addresses.for_node(node);
     let mut answer = pin!(send(replica, node, purpose, ANSWER_TIME_MAX));
     loop {
         if let Ok(answer) = timeout(STEP, &mut answer).await {
             return Some(answer);
         }
-        if addresses.of(node) != address {
+        if addresses.for_node(node) != address {
             return None;
         }
         let links = &replica.0.links;

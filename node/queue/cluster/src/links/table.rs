@@ -22,7 +22,7 @@ impl Table {
         Self(rows.into_iter().map(|row| (row.node, row)).collect())
     }
 
-    pub(crate) fn of(reports: &[NodeReport]) -> Self {
+    pub(crate) fn from_reports(reports: &[NodeReport]) -> Self {
         Self::new(reports.iter().filter_map(|report| report.links.clone()))
     }
 
@@ -176,7 +176,7 @@ pub(super) fn words(lack: Lack) -> &'static str {
 /// The broken links, without those to nodes that are down.
 #[must_use]
 pub fn broken_links(reports: &[NodeReport]) -> Vec<BrokenLink> {
-    let table = Table::of(reports);
+    let table = Table::from_reports(reports);
     let running = reports
         .iter()
         .filter(|it| it.status.is_ok() || it.links.is_some());

@@ -23,8 +23,8 @@ use crate::raft::propose::ProposeError;
 /// bytes.
 pub(crate) const JOIN_BYTES_MAX: usize = 8 << 10;
 
-/// The longest name or address in the request, octets. No DNS name with a port is longer (RFC 1035 section 2.3.4).
-const TEXT_OCTETS_MAX: usize = 255 + 6;
+/// The longest name or address in the request, bytes. No DNS name with a port is longer (RFC 1035 section 2.3.4).
+const TEXT_BYTES_MAX: usize = 255 + 6;
 
 /// How long to wait for an invitation that another node made a moment ago.
 const INVITATION_WAIT: Duration = Duration::from_secs(3);
@@ -77,9 +77,9 @@ pub(crate) async fn admit(
         &member.smtp_address,
         &request.wan_profile,
     ];
-    if texts.iter().any(|text| text.len() > TEXT_OCTETS_MAX) {
+    if texts.iter().any(|text| text.len() > TEXT_BYTES_MAX) {
         return Err(Status::invalid_argument(format!(
-            "a name or address of the node is longer than {TEXT_OCTETS_MAX} octets; the invitation is still good"
+            "a name or address of the node is longer than {TEXT_BYTES_MAX} octets; the invitation is still good"
         )));
     }
     let secret_hash = hash(&request.secret);

@@ -105,7 +105,7 @@ pub(crate) fn receive(replica: &Replica, now: Member, own_process: Option<u32>) 
         None => replica.learn_address(now.id.0, &now.cluster_address),
     };
     let is_renamed = own_process.is_some() && !replica.members().contains(&now);
-    let known = replica.0.peers.addresses.of(now.id.0);
+    let known = replica.0.peers.addresses.for_node(now.id.0);
     if known.is_none_or(|address| address == now.cluster_address && !is_renamed) {
         return take(replica, now);
     }
@@ -124,7 +124,8 @@ pub(crate) fn receive(replica: &Replica, now: Member, own_process: Option<u32>) 
 fn record(replica: &Replica, now: Member) {
     let addresses = &replica.0.peers.addresses;
     // A node that moves back has the ledger's address again.
-    let is_new_address = (addresses.of(now.id.0)).is_some_and(|known| known != now.cluster_address);
+    let is_new_address =
+        (addresses.for_node(now.id.0)).is_some_and(|known| known != now.cluster_address);
     addresses.learn(now.id.0, &now.cluster_address);
     let mut recorded = replica.recorded_members().into_iter();
     let Some(before) = recorded.find(|it| it.id == now.id) else {
@@ -141,7 +142,7 @@ fn record(replica: &Replica, now: Member) {
 fn is_current_in_raft(replica: &Replica, member: &Member) -> bool {
     let raft_nodes = replica.0.members.borrow();
     let raft_node = raft_nodes.get(&member.id.0);
-    raft_node.is_none_or(|raft_node| *raft_node == RaftNode::of(member))
+    raft_node.is_none_or(|raft_node| *raft_node == RaftNode::from_member(member))
 }
 
 /// Each difference, with its key in the configuration.
@@ -225,8 +226,9 @@ async fn change_ledger(replica: &Replica, me: &Member) -> Result<(), Advised> {
 pub(crate) async fn update_raft_nodes(replica: &Replica) {
     let members = replica.recorded_members().into_iter();
     let moved = members.filter(|member| !is_current_in_raft(replica, member));
-    let raft_nodes: BTreeMap<u64, RaftNode> =
-        moved.map(|it| (it.id.0, RaftNode::of(&it))).collect();
+    let raft_nodes: BTreeMap<u64, RaftNode> = moved
+        .map(|it| (it.id.0, RaftNode::from_member(&it)))
+        .collect();
     if raft_nodes.is_empty() {
         return;
     }

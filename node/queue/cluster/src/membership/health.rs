@@ -91,7 +91,11 @@ impl Fitness {
         votes: impl Fn(&RaftMember) -> bool,
     ) -> std::vec::IntoIter<(&NodeReport, Self)> {
         let newest = newest(reports);
-        let mut all = Vec::from_iter(reports.iter().map(|it| (it, Self::of(&it.status, newest))));
+        let mut all = Vec::from_iter(
+            reports
+                .iter()
+                .map(|it| (it, Self::judge(&it.status, newest))),
+        );
         let voters_where = |is: &dyn Fn(&NodeReport, &Self) -> bool| -> BTreeSet<u64> {
             let found = all
                 .iter()
@@ -110,7 +114,7 @@ impl Fitness {
                 group.len(),
             )
         };
-        let group = Table::of(reports).best_group(answering.clone(), &score);
+        let group = Table::from_reports(reports).best_group(answering.clone(), &score);
         let links = broken_links(reports);
         for (report, fitness) in &mut all {
             let node = report.member.id;
@@ -127,7 +131,7 @@ impl Fitness {
     }
 
     /// `newest`: the last entry that is known to be committed.
-    pub(super) fn of(status: &Result<wire::MemberStatus, String>, newest: u64) -> Self {
+    pub(super) fn judge(status: &Result<wire::MemberStatus, String>, newest: u64) -> Self {
         match status {
             Err(why) => Self {
                 faults: vec![Unfit::Silent(why.clone())],
@@ -270,7 +274,7 @@ pub(super) fn why_not_ready(
     status: &Result<wire::MemberStatus, String>,
     newest: u64,
 ) -> Option<String> {
-    let faults = Fitness::of(status, newest).faults;
+    let faults = Fitness::judge(status, newest).faults;
     if let Some(fault) = faults
         .iter()
         .find(|fault| !matches!(fault, Unfit::Full | Unfit::Unproven(_)))
@@ -393,7 +397,7 @@ pub(crate) mod tests {
             ("far", false, false),
             ("silent", false, false),
         ] {
-            let it = Fitness::of(&reports(word)[0].status, NEWEST);
+            let it = Fitness::judge(&reports(word)[0].status, NEWEST);
             assert_eq!(
                 (it.is_current(), it.is_spare()),
                 (is_current, is_spare),

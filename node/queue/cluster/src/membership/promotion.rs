@@ -72,7 +72,7 @@ pub(crate) async fn promote_here(replica: &Replica, node: NodeId) -> Result<(), 
             "node {node} is not a member; it must join with a token first"
         ))
     })?;
-    let raft_node = RaftNode::of(&member);
+    let raft_node = RaftNode::from_member(&member);
     let raft = &replica.0.raft;
     let unfinished = |e: &dyn std::fmt::Display| {
         tracing::info!(%node, "promotion interrupted: {e}");

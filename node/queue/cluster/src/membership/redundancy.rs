@@ -123,7 +123,7 @@ pub struct Census {
 }
 
 impl Census {
-    fn of(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
+    fn take(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
         let blocked = blocked(view, reports)?;
         let of_member = |NodeReport { member, .. }: &NodeReport| {
             let servers = blocked.iter().filter(|it| it.node == member.id.0);
@@ -154,7 +154,7 @@ pub(crate) async fn measure(replica: Replica) {
         let mut census = None;
         if replica.is_leader() {
             let reports = replica.reports().await;
-            census = Census::of(&replica.view(), &reports)
+            census = Census::take(&replica.view(), &reports)
                 .inspect_err(|error| {
                     tracing::error!("cannot judge the nodes' reports: {}", error.0)
                 })

@@ -137,7 +137,7 @@ async fn propose_with_retries(replica: &Arc<Inner>, mut batch: Vec<Waiting>) {
     while !batch.is_empty() {
         let commands = commands_of(&batch);
         let count = commands.len();
-        let proposal = Proposal::of(clock::now(), commands);
+        let proposal = Proposal::from_encoded(clock::now(), commands);
         let outcome = match &proposal {
             Ok(proposal) => attempt(replica, proposal).await,
             Err(error) => {
@@ -395,7 +395,7 @@ mod tests {
             let batch = first_batch(&mut next);
             count += batch.len();
             assert!(!batch.is_empty());
-            let proposal = Proposal::of(clock::now(), commands_of(&batch)).unwrap();
+            let proposal = Proposal::from_encoded(clock::now(), commands_of(&batch)).unwrap();
             assert!(proposal.bytes.len() <= BATCH_BYTES_MAX + 1024);
         }
         assert_eq!(count, 256);
@@ -426,7 +426,7 @@ mod tests {
             .collect();
         assert_eq!(first_batch(&mut next).len(), 1);
         let batch = first_batch(&mut next);
-        let proposal = Proposal::of(clock::now(), commands_of(&batch)).unwrap();
+        let proposal = Proposal::from_encoded(clock::now(), commands_of(&batch)).unwrap();
         assert!(batch.len() == 1 && proposal.bytes.len() <= ENTRY_BYTES_MAX);
     }
 }

@@ -230,7 +230,7 @@ impl Proposal {
     }
 
     /// Makes a batch of encoded commands, with the checks of [`Self::new`].
-    pub(crate) fn of(at: Timestamp, commands: Vec<Bytes>) -> Result<Self, Undecodable> {
+    pub(crate) fn from_encoded(at: Timestamp, commands: Vec<Bytes>) -> Result<Self, Undecodable> {
         let at_ms = at.0;
         let batch = ledger_wire::Batch { at_ms, commands };
         proposal(Bytes::from(batch.encode_to_vec()))

@@ -70,7 +70,7 @@ pub(super) struct Span {
 }
 
 impl Span {
-    pub(super) fn of(rpc: &AppendEntriesRequest<Types>) -> Self {
+    pub(super) fn from_request(rpc: &AppendEntriesRequest<Types>) -> Self {
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
         Self { prev, last }
@@ -169,7 +169,7 @@ impl Connection {
         if incidents.has(wire::IncidentKind::NodeSetBack, self.target) {
             self.search = LogSearch::Over;
         }
-        let span = Span::of(&rpc);
+        let span = Span::from_request(&rpc);
         let limit = match rpc.entries.last() {
             Some(last) if self.search.has(last.log_id.index) => return Ok(Ok(span.last)),
             Some(_) => APPEND_TIME_MAX,
@@ -297,7 +297,7 @@ impl RaftNetworkV2<Types> for Connection {
         let results = futures::stream::unfold(Some((self, input)), move |state| async move {
             let (connection, mut input) = state?;
             let rpc = input.next().await?;
-            let all = Span::of(&rpc).last;
+            let all = Span::from_request(&rpc).last;
             let result = connection.append(rpc, limit).await;
             // After the end, openraft calls this function again with the entries that are left.
             let goes_on =

@@ -112,7 +112,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Pipeline<'_, S> {
         }
         let request = self.connection.request(&rpc);
         self.window
-            .push_back((Span::of(&rpc), request.encoded_len()));
+            .push_back((Span::from_request(&rpc), request.encoded_len()));
         // If the stream has broken, the replies say why.
         let _broken = self.requests.unbounded_send(request);
     }

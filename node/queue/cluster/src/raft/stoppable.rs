@@ -20,7 +20,7 @@ use super::state_machine::StateMachine;
 use super::types::{Proposal, RaftNode, Types, Vote};
 
 type Openraft = openraft::Raft<Types, StateMachine>;
-type Written = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>;
+type WriteResult = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>;
 
 #[derive(Clone)]
 pub(crate) struct Stoppable {
@@ -110,15 +110,15 @@ impl Stoppable {
             .await
     }
 
-    pub(crate) async fn client_write(&self, proposal: Proposal) -> Written {
+    pub(crate) async fn client_write(&self, proposal: Proposal) -> WriteResult {
         self.unless_stopped(self.raft.client_write(proposal)).await
     }
 
-    pub(crate) async fn write_blank(&self) -> Written {
+    pub(crate) async fn write_blank(&self) -> WriteResult {
         self.unless_stopped(self.raft.write_blank()).await
     }
 
-    pub(crate) async fn add_learner(&self, id: u64, node: RaftNode, blocking: bool) -> Written {
+    pub(crate) async fn add_learner(&self, id: u64, node: RaftNode, blocking: bool) -> WriteResult {
         self.unless_stopped(self.raft.add_learner(id, node, blocking))
             .await
     }
@@ -127,7 +127,7 @@ impl Stoppable {
         &self,
         change: impl Into<ChangeMembers<u64, RaftNode>>,
         retain: bool,
-    ) -> Written {
+    ) -> WriteResult {
         self.unless_stopped(self.raft.change_membership(change, retain))
             .await
     }

@@ -56,7 +56,7 @@ pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
 pub(crate) type VoterSets = Vec<BTreeSet<u64>>;
 
 impl RaftNode {
-    pub(crate) fn of(member: &Member) -> Self {
+    pub(crate) fn from_member(member: &Member) -> Self {
         Self {
             name: member.name.clone(),
             region: member.region.clone(),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::members::restore_cluster::{
-    Sorted, Taken, first_node, sort_mail, take_domains, take_messages,
+    MergeCounts, Sorted, first_node, sort_mail, take_domains, take_messages,
 };
 use holdfast_ledger::{Kv, Logged, MemoryKv, query};
 use holdfast_mail::{Domain, MessageId, NodeId};
@@ -25,7 +25,7 @@ pub(super) struct Source {
 
 impl Source {
     /// Reads and checks the complete copy before any of it is used.
-    pub(super) fn of(file: &Path) -> Result<Self, OfflineError> {
+    pub(super) fn from_file(file: &Path) -> Result<Self, OfflineError> {
         let damaged = |error: io::Error| {
             let text = format!("{}: {error}", file.display());
             OfflineError::Io(io::Error::new(error.kind(), text))
@@ -70,7 +70,7 @@ pub struct Merged {
     pub is_majority: bool,
     /// Bodies that only another copy has.
     pub foreign_bodies: u64,
-    pub taken: Taken,
+    pub taken: MergeCounts,
     /// Domains that only another copy has.
     pub domains_taken: Vec<Domain>,
     pub sorted: Sorted,
@@ -96,10 +96,10 @@ pub(super) fn merge(
     };
     let own = bodies.clone();
     let mut available = BTreeSet::from([head.node.clone()]);
-    let mut taken = Taken::default();
+    let mut taken = MergeCounts::default();
     let mut domains_taken = Vec::new();
     for file in others {
-        let other = Source::of(file)?;
+        let other = Source::from_file(file)?;
         if other.head.cluster_id != head.cluster_id {
             return Err(OfflineError::OtherCluster(file.clone()));
         }

@@ -23,7 +23,7 @@ use crate::raft::state_machine::APPLIED;
 use crate::stores::{DamagedBodies, reopen_with};
 use crate::{Identity, Options, StartError, now};
 
-/// Octets of the log that are read at a time.
+/// Bytes of the log that are read at a time.
 const LOG_BYTES: usize = 16 << 20;
 
 /// Why work on the data of a stopped node or on a copy has failed.

@@ -60,7 +60,12 @@ pub fn restore<'a>(
     Box::pin(async move {
         let dir = &options.data_dir;
         must_be_empty(dir)?;
-        let mut merged = merge(Source::of(file)?, others, &options.member.name, keep_queued)?;
+        let mut merged = merge(
+            Source::from_file(file)?,
+            others,
+            &options.member.name,
+            keep_queued,
+        )?;
         let (mut identity, bootstrap) = found(&options.member)?;
         let Command::Bootstrap {
             ca_certificate,
@@ -120,7 +125,7 @@ pub fn restore<'a>(
         };
         let membership = Membership::new(
             vec![BTreeSet::from([node.0])],
-            BTreeMap::from([(node.0, RaftNode::of(&first))]),
+            BTreeMap::from([(node.0, RaftNode::from_member(&first))]),
         )
         .map_err(|error| OfflineError::Rows(error.to_string()))?;
         let membership = StoredMembership::new(Some(applied), membership);

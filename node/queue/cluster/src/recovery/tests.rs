@@ -303,7 +303,7 @@ fn only_what_most_voters_had_is_known_to_be_all() {
             })
             .collect();
         let (first, others) = copies.split_first().unwrap();
-        let merged = merge(Source::of(first).unwrap(), others, "n3", false);
+        let merged = merge(Source::from_file(first).unwrap(), others, "n3", false);
         merged.unwrap().is_majority
     };
     // Two nodes are still joining, and have the data of one of three voters.
@@ -429,7 +429,7 @@ async fn a_cluster_from_diverged_copies_begins_after_both_logs_and_can_start() {
         node: "n2".to_owned(),
         index: 90,
         term: 2,
-        ..Source::of(&newer).unwrap().head
+        ..Source::from_file(&newer).unwrap().head
     };
     let longer = copy_by(dir.path(), head, &[(&before, true)], None);
     let options = options(dir.path());

@@ -8,10 +8,10 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 
 #[derive(Default)]
-pub(crate) struct Addresses(Mutex<HashMap<u64, Known>>);
+pub(crate) struct Addresses(Mutex<HashMap<u64, NodeAddress>>);
 
 #[derive(Default)]
-struct Known {
+struct NodeAddress {
     in_use: String,
     in_raft: Option<String>,
 }
@@ -31,7 +31,7 @@ impl Addresses {
         }
     }
 
-    pub(crate) fn of(&self, node: u64) -> Option<String> {
+    pub(crate) fn for_node(&self, node: u64) -> Option<String> {
         self.0.lock().get(&node).map(|known| known.in_use.clone())
     }
 }
@@ -43,12 +43,12 @@ mod tests {
     #[test]
     fn an_election_does_not_bring_back_the_old_address_of_a_moved_node() {
         let addresses = Addresses::default();
-        assert_eq!(addresses.of(2), None);
+        assert_eq!(addresses.for_node(2), None);
         addresses.learn_from_raft(2, "old");
         addresses.learn(2, "new");
         addresses.learn_from_raft(2, "old");
-        assert_eq!(addresses.of(2).as_deref(), Some("new"));
+        assert_eq!(addresses.for_node(2).as_deref(), Some("new"));
         addresses.learn_from_raft(2, "newer");
-        assert_eq!(addresses.of(2).as_deref(), Some("newer"));
+        assert_eq!(addresses.for_node(2).as_deref(), Some("newer"));
     }
 }

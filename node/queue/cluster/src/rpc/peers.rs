@@ -82,7 +82,7 @@ impl Peers {
 
     /// The connection to `node`. It opens when it is first used. `None` if the address is unknown.
     pub(crate) fn channel(&self, node: u64, purpose: Purpose) -> Option<Channel> {
-        let address = self.addresses.of(node)?;
+        let address = self.addresses.for_node(node)?;
         let mut channels = self.channels.lock();
         if let Some(known) = channels.get(&(node, purpose))
             && known.address == address

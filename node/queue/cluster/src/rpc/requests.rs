@@ -61,7 +61,7 @@ impl Requests {
     {
         let answer = Arc::new(answer);
         let served: Answer = Arc::new(move |check, request| {
-            let checked = Checked::<R, _> {
+            let checked = CheckingHandler::<R, _> {
                 check,
                 answer: answer.clone(),
                 request: PhantomData,
@@ -85,13 +85,13 @@ impl Requests {
 }
 
 /// Answers requests after their sender was checked.
-struct Checked<R, F> {
+struct CheckingHandler<R, F> {
     check: Arc<dyn SenderCheck>,
     answer: Arc<F>,
     request: PhantomData<fn(R)>,
 }
 
-impl<R, F, A> UnaryService<R::Message> for Checked<R, F>
+impl<R, F, A> UnaryService<R::Message> for CheckingHandler<R, F>
 where
     R: PeerRequest,
     F: Fn(NodeId, R::Message) -> A + Send + Sync + 'static,

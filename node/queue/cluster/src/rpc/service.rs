@@ -118,7 +118,12 @@ impl Service {
 
     fn two_processes(&self, node: NodeId, second: &str) -> String {
         let name = name_of(&Replica(self.replica.clone()), node);
-        let address = self.replica.peers.addresses.of(node.0).unwrap_or_default();
+        let address = self
+            .replica
+            .peers
+            .addresses
+            .for_node(node.0)
+            .unwrap_or_default();
         format!(
             "two processes claim to be {name}: one answers at {address}, and {second} is refused. Stop one of them"
         )

@@ -238,7 +238,7 @@ impl Simulation {
                 history.holds(missing <= host.spoiled, || {
                     format!("node {me} has entries and not the {missing} bodies that they need")
                 });
-                let hash = StateHash::of(&replica.view()).unwrap();
+                let hash = StateHash::compute(&replica.view()).unwrap();
                 let first = *history.hashes.entry(hash.applied).or_insert(hash.hash);
                 history.holds(first == hash.hash, || {
                     format!(

@@ -56,7 +56,7 @@ async fn hash(comparison: &Comparison) {
         let Some(view) = comparison.waiting.lock().take() else {
             continue;
         };
-        match holdfast_system::blocking(move || StateHash::of(&view))
+        match holdfast_system::blocking(move || StateHash::compute(&view))
             .await
             .flatten()
         {

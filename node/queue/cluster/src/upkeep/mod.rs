@@ -261,7 +261,7 @@ pub(crate) async fn run_chores(replica: Replica) {
     let mut search_took = Duration::ZERO;
     let mut every = tokio::time::interval(CHORES_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut ticker = Ticker::of("chores");
+    let mut ticker = Ticker::for_task("chores");
     loop {
         ticker.after(every.tick()).await;
         let bodies = replica.bodies().clone();

@@ -20,7 +20,7 @@ pub struct StateHash {
 
 impl StateHash {
     /// Reads every row. This takes seconds with millions of messages.
-    pub fn of(view: &View) -> io::Result<Self> {
+    pub fn compute(view: &View) -> io::Result<Self> {
         let applied = applied_in(view)?;
         let mut rows = 0;
         let mut hasher = blake3::Hasher::new();

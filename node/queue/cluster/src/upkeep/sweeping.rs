@@ -24,7 +24,7 @@ async fn sweep_state(replica: &Replica) {
     let mut last = Instant::now();
     let mut every = tokio::time::interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut ticker = Ticker::of("sweep");
+    let mut ticker = Ticker::for_task("sweep");
     loop {
         ticker.after(every.tick()).await;
         if last.elapsed() >= SWEEP_EVERY {

@@ -114,10 +114,10 @@ mod tests {
     fn a_domain_that_reads_without_end_loses_only_its_own_record_and_that_is_known() {
         let dir = tempfile::tempdir().unwrap();
         let mut file_sets = FileSets::new(dir.path(), HISTORY_KEEP_DEFAULT);
-        let mut read = |domain: &str, octets| {
+        let mut read = |domain: &str, bytes| {
             let event = TraceEvent {
                 domain: domain.to_owned(),
-                text: "x".repeat(octets),
+                text: "x".repeat(bytes),
                 ..trace_event(READ)
             };
             file_sets

@@ -40,7 +40,7 @@ const PRUNE_EVERY: Duration = Duration::from_secs(60);
 /// Events that wait for the disk. More are lost.
 const QUEUE_MAX: usize = 8192;
 
-/// The octets of the events that wait. Clients choose how many recipients a message has.
+/// The bytes of the events that wait. Clients choose how many recipients a message has.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 
 /// The longest text that is kept, characters. Clients and primaries choose the text.
@@ -66,7 +66,7 @@ struct Inner {
     dir: PathBuf,
     files: Arc<Mutex<FileSets>>,
     queue: SyncSender<(FileSet, TraceEvent)>,
-    /// Octets in the queue.
+    /// Bytes in the queue.
     waiting: Arc<AtomicUsize>,
     lost: Counter,
     /// Only one search at a time reads the disk.
@@ -93,7 +93,7 @@ impl History {
             .name("history".into())
             .spawn(move || {
                 let on_dequeue = |trace_event: &TraceEvent| {
-                    waiting.fetch_sub(octets(trace_event), Ordering::Relaxed);
+                    waiting.fetch_sub(bytes(trace_event), Ordering::Relaxed);
                 };
                 write(&files, &incoming, on_dequeue, &lost);
             })?;
@@ -120,14 +120,14 @@ impl History {
         if trace_event.text.chars().count() > TEXT_CHARS_MAX {
             trace_event.text = trace_event.text.chars().take(TEXT_CHARS_MAX).collect();
         }
-        let octets = octets(&trace_event);
+        let bytes = bytes(&trace_event);
         let waiting = &self.0.waiting;
-        let before = waiting.fetch_add(octets, Ordering::Relaxed);
+        let before = waiting.fetch_add(bytes, Ordering::Relaxed);
         // Any SMTP client can cause common events, so half of the queue is reserved for the records of who read mail.
         let has_room =
-            before + octets <= QUEUE_BYTES_MAX * if file_set == FileSet::Common { 1 } else { 2 };
+            before + bytes <= QUEUE_BYTES_MAX * if file_set == FileSet::Common { 1 } else { 2 };
         if !has_room || self.0.queue.try_send((file_set, trace_event)).is_err() {
-            waiting.fetch_sub(octets, Ordering::Relaxed);
+            waiting.fetch_sub(bytes, Ordering::Relaxed);
             self.0.lost.inc();
         }
     }
@@ -259,7 +259,7 @@ fn is_rejection_with(trace_event: &TraceEvent, domain: &str, words: &[String]) -
 }
 
 /// The estimated memory of a queued event. The minimum makes the byte limit also enforce [`QUEUE_MAX`].
-fn octets(trace_event: &TraceEvent) -> usize {
+fn bytes(trace_event: &TraceEvent) -> usize {
     let own = trace_event.encoded_len() + trace_event.to.len() * size_of::<String>();
     own.max(QUEUE_BYTES_MAX / QUEUE_MAX)
 }
@@ -366,7 +366,7 @@ mod tests {
 
     /// A flood of refusals with long lists of recipients must not fill the memory.
     #[test]
-    fn what_waits_is_bounded_in_octets_too() {
+    fn what_waits_is_bounded_in_bytes_too() {
         let dir = tempfile::tempdir().unwrap();
         let history = History::open(dir.path(), HISTORY_KEEP_DEFAULT).unwrap();
         let long = TraceEvent {

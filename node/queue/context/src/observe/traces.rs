@@ -277,7 +277,7 @@ mod tests {
         }
     }
 
-    fn of(trace_event: &TraceEvent) -> Option<SpanData> {
+    fn span_of(trace_event: &TraceEvent) -> Option<SpanData> {
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
         span(
             trace_event,
@@ -289,8 +289,8 @@ mod tests {
 
     #[test]
     fn the_spans_of_all_nodes_are_in_one_trace_under_the_acceptance() {
-        let accepted = of(&trace_event("accepted")).unwrap();
-        let rejected = of(&trace_event("rejected")).unwrap();
+        let accepted = span_of(&trace_event("accepted")).unwrap();
+        let rejected = span_of(&trace_event("rejected")).unwrap();
         let trace = TraceId::from_bytes([7; 16]);
         for span in [&accepted, &rejected] {
             assert_eq!(span.span_context.trace_id(), trace);
@@ -311,12 +311,12 @@ mod tests {
 
     #[test]
     fn a_span_has_no_addresses_and_needs_a_message() {
-        let span = of(&trace_event("rejected")).unwrap();
+        let span = span_of(&trace_event("rejected")).unwrap();
         let all = format!("{:?}", span.attributes);
         assert!(!all.contains('@'), "{all}");
         assert!(all.contains("I64(550)"), "{all}");
         assert!(
-            of(&TraceEvent {
+            span_of(&TraceEvent {
                 message: Vec::new().into(),
                 ..trace_event("connected")
             })
@@ -330,7 +330,7 @@ mod tests {
             other: vec![9; 16].into(),
             ..trace_event("written")
         };
-        let span = of(&written).unwrap();
+        let span = span_of(&written).unwrap();
         let about = &span.links.links[0].span_context;
         assert_eq!(about.trace_id(), TraceId::from_bytes([9; 16]));
     }

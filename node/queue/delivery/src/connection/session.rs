@@ -90,7 +90,7 @@ impl Session {
         let Some(next_hop) = &self.next_hop else {
             return SessionNeeds::default();
         };
-        let client = OriginalClient::of(envelope).filter(original_client::may_be_named);
+        let client = OriginalClient::from_envelope(envelope).filter(original_client::may_be_named);
         SessionNeeds {
             client: client.filter(|_| next_hop.names_clients()),
             avoid_tls: next_hop.is_tls_optional() && state.avoids_tls(message),

@@ -14,7 +14,7 @@ use std::time::Duration;
 use holdfast_mail::{NodeId, Unreached};
 use holdfast_system::ticker::Ticker;
 use holdfast_system::{select, spawn};
-use holdfast_transport::primary::health::{self, Compared};
+use holdfast_transport::primary::health::{self, PeerComparison};
 use holdfast_transport::primary::target::Unreachable;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -79,7 +79,7 @@ enum Task {
     /// The other nodes have tried the primary after a failed probe. `Some`: that node reaches it.
     OthersProbed(Option<NodeId>),
     /// The other nodes have tried the primary, because this node has had no session for a while.
-    ReachCompared(Compared),
+    ReachCompared(PeerComparison),
     /// The node that tries next in a round.
     NextNodeChosen(Option<NodeId>),
     ServerLocated(Option<ServerName>),
@@ -215,7 +215,7 @@ impl DomainDelivery {
         let state = Arc::clone(&self.state);
         let stop = self.template.stop.clone();
         let mut flushes = state.flushes();
-        let mut ticker = Ticker::of("delivery");
+        let mut ticker = Ticker::for_task("delivery");
         loop {
             if state.flushes() != flushes {
                 flushes = state.flushes();
@@ -326,8 +326,9 @@ impl DomainDelivery {
         location.is_looking = true;
         location.looked_at = Some(Instant::now());
         let state = Arc::clone(&self.state);
-        self.tasks
-            .spawn(async move { Task::ServerLocated(ServerName::of(&state.destination).await) });
+        self.tasks.spawn(async move {
+            Task::ServerLocated(ServerName::from_destination(&state.destination).await)
+        });
     }
 
     fn located(&mut self, server: Option<ServerName>) {

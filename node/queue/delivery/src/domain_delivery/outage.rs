@@ -10,7 +10,7 @@ use std::time::Duration;
 use holdfast_ledger::Observation;
 use holdfast_mail::{DownReason, NodeId, Unreached, released};
 use holdfast_system::spawn;
-use holdfast_transport::primary::health::{self, Compared, Failed};
+use holdfast_transport::primary::health::{self, Failed, PeerComparison};
 use holdfast_transport::primary::target::Unreachable;
 use tokio::time::Instant;
 
@@ -343,7 +343,7 @@ impl DomainDelivery {
         });
     }
 
-    pub(super) fn reach_compared(&mut self, compared: &Compared) {
+    pub(super) fn reach_compared(&mut self, compared: &PeerComparison) {
         let state = Arc::clone(&self.state);
         if self
             .sessionless
@@ -361,11 +361,11 @@ impl DomainDelivery {
             ASK_OTHERS_INTERVAL
         });
         match compared {
-            Compared::UpFor(node) => {
+            PeerComparison::UpFor(node) => {
                 self.hand_over_to(state.cluster().on_duty().contains(node).then_some(*node))
             }
-            Compared::Up => self.probe_now(),
-            Compared::Down => {}
+            PeerComparison::Up => self.probe_now(),
+            PeerComparison::Down => {}
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{Command, Outcome, REPLY_TEXT_OCTETS_MAX, Refusal, Reply};
+use holdfast_ledger::{Command, Outcome, REPLY_TEXT_BYTES_MAX, Refusal, Reply};
 use holdfast_mail::MessageId;
 use holdfast_system::{failpoint, select};
 use tokio::sync::mpsc;
@@ -28,7 +28,7 @@ const BATCH_MESSAGES: usize = COMMIT_MESSAGES_MAX / 2;
 /// A smaller batch is proposed after this time.
 const BATCH_WAIT: Duration = Duration::from_millis(20);
 
-/// The approximate size of one proposal. A primary's reply may have [`REPLY_TEXT_OCTETS_MAX`] octets, for a thousand
+/// The approximate size of one proposal. A primary's reply may have [`REPLY_TEXT_BYTES_MAX`] bytes, for a thousand
 /// recipients of each message. The outcomes of one message take about half of this, and a command may be much longer.
 const PROPOSAL_BYTES_MAX: usize = 1 << 20;
 
@@ -153,7 +153,7 @@ fn proposals(batch: &mut [Report]) -> Vec<Vec<Outcome>> {
         let outcomes = std::mem::take(&mut report.outcomes);
         let len: usize = outcomes
             .iter()
-            .map(|outcome| OUTCOME_BYTES + outcome.reply.len().min(REPLY_TEXT_OCTETS_MAX))
+            .map(|outcome| OUTCOME_BYTES + outcome.reply.len().min(REPLY_TEXT_BYTES_MAX))
             .sum();
         match pieces.last_mut() {
             Some(piece) if bytes + len <= PROPOSAL_BYTES_MAX => {
@@ -284,7 +284,7 @@ mod tests {
                     message: MessageId(message),
                     recipient,
                     verdict: Verdict::Deferred,
-                    reply: "4".repeat(REPLY_TEXT_OCTETS_MAX),
+                    reply: "4".repeat(REPLY_TEXT_BYTES_MAX),
                 })
                 .collect(),
             after: After::Done,

@@ -268,7 +268,7 @@ impl DeliveryState {
 
     /// Sets the limits of a primary with that name and greeting, and those of the domain.
     pub(crate) fn limit(&self, host: &str, greeting: &str) {
-        let published = Limits::of(host, greeting);
+        let published = Limits::for_server(host, greeting);
         let mut limits = match self.per_minute {
             0 => published,
             number => Limits::per_minute(number),
@@ -379,7 +379,8 @@ impl DeliveryState {
     ) -> Result<QueuedMessage, KvError> {
         // A message that is gone by now is noticed when it is taken.
         let envelope = query::envelope(view, entry.message)?;
-        let rcpts = envelope.map(|envelope| RecipientKeys::of(&envelope, &entry.pending));
+        let rcpts =
+            envelope.map(|envelope| RecipientKeys::for_recipients(&envelope, &entry.pending));
         let clock = self.cluster().time();
         // The next node could not try a message in doubt yet, so two such messages would move the lease back and forth.
         if entry.round.failed.contains(&self.me()) && !entry.round.is_in_doubt() {

@@ -113,9 +113,9 @@ pub(super) struct Outbox {
 }
 
 struct Work {
-    pending: pending::Found,
+    pending: pending::DueNotifications,
     reports: send::Due,
-    notices: notices::Found,
+    notices: notices::DueNotices,
 }
 
 impl Outbox {
@@ -152,7 +152,7 @@ impl Outbox {
         let mut effects_open = true;
         let mut ticks = interval(PASS_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut ticker = Ticker::of("outbox");
+        let mut ticker = Ticker::for_task("outbox");
         loop {
             let is_busy = self.is_busy();
             select! {
@@ -443,7 +443,7 @@ impl Outbox {
     }
 
     /// Starts one task for each domain, and for each target.
-    fn send(&mut self, reports: send::Due, notices: notices::Found) {
+    fn send(&mut self, reports: send::Due, notices: notices::DueNotices) {
         let Some(lease) = self.lease.clone() else {
             return;
         };

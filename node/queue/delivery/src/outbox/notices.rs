@@ -72,7 +72,7 @@ pub(super) type Lane = (Option<Domain>, u32);
 
 /// The first notices of the targets that are due, and where the next search resumes.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct DueNotices {
     pub(super) due: Vec<QueuedNotice>,
     pub(super) next: Option<QueuedNotice>,
 }
@@ -82,8 +82,8 @@ pub(super) fn search(
     mut after: Option<QueuedNotice>,
     busy: &BTreeSet<Lane>,
     now: Timestamp,
-) -> Result<Found, KvError> {
-    let mut found = Found::default();
+) -> Result<DueNotices, KvError> {
+    let mut found = DueNotices::default();
     // A scan of an empty table may have to step over many deleted rows.
     if query::queued_notices(view)? == 0 {
         return Ok(found);

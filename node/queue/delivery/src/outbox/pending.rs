@@ -34,7 +34,7 @@ pub(super) struct Notification {
 pub(super) type Unchecked = BTreeMap<Domain, BTreeMap<MessageId, Timestamp>>;
 
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct DueNotifications {
     pub(super) ready: Vec<Notification>,
     pub(super) unchecked: Unchecked,
 }
@@ -60,8 +60,12 @@ impl Finder {
         self.has_found || self.had_found
     }
 
-    pub(super) fn search(&mut self, view: &dyn KvRead, now: Timestamp) -> Result<Found, KvError> {
-        let mut found = Found::default();
+    pub(super) fn search(
+        &mut self,
+        view: &dyn KvRead,
+        now: Timestamp,
+    ) -> Result<DueNotifications, KvError> {
+        let mut found = DueNotifications::default();
         let checks_again = query::level(view)? >= level::FATES;
         for _ in 0..ROWS_MAX / PAGE {
             let page = query::pending_dsns(view, self.after, PAGE)?;
@@ -88,7 +92,7 @@ impl Finder {
         view: &dyn KvRead,
         pending: &PendingDsn,
         checks_again: bool,
-        found: &mut Found,
+        found: &mut DueNotifications,
     ) -> Result<(), KvError> {
         let Some(envelope) = query::envelope(view, pending.about)? else {
             return Ok(());
@@ -128,7 +132,7 @@ impl Finder {
         has_room && !self.awaiting_check.contains(group)
     }
 
-    fn end_pass(&mut self, found: &mut Found) {
+    fn end_pass(&mut self, found: &mut DueNotifications) {
         let notification = |((_, kind, _), about)| Notification { kind, about };
         let mut merged: Vec<Notification> = self.groups.drain().map(notification).collect();
         merged.sort_by_key(|it| (it.about.first().copied(), it.kind));

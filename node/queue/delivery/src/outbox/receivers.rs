@@ -32,7 +32,7 @@ pub(super) struct Answer {
 
 impl Answer {
     /// `None`: the attempt says nothing new about the cluster. The bounce must still be queued.
-    pub(super) fn of(
+    pub(super) fn from_attempt(
         context: &Context,
         bounce: Seq,
         to: &Domain,
@@ -53,7 +53,7 @@ impl Answer {
             // A cluster whose bounces all arrive records nothing.
             !known.is_empty()
         } else {
-            attempted.refuses_all_nodes && MailboxState::of(reply).is_none()
+            attempted.refuses_all_nodes && MailboxState::from_reply(reply).is_none()
         };
         if !counts || is_repeated || cluster.level() < level::BOUNCE_ANSWERS {
             return Ok(None);

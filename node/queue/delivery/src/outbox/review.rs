@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{
-    BATCH_OCTETS, Command, KvError, KvRead, REVIEW_MAX, Seq, State, is_due_for_retry,
+    BATCH_BYTES, Command, KvError, KvRead, REVIEW_MAX, Seq, State, is_due_for_retry,
 };
 use holdfast_mail::{Domain, Timestamp};
 use tokio::time::Instant;
@@ -84,17 +84,17 @@ impl Reviewer {
 /// Splits the messages into those of single commands, by their number and by the size of their envelopes.
 fn batches(view: &dyn KvRead, domain: &Domain, seqs: Vec<Seq>) -> Result<Vec<Vec<Seq>>, KvError> {
     let mut batches = Vec::<Vec<Seq>>::new();
-    let mut octets = 0;
+    let mut bytes = 0;
     for seq in seqs {
         match batches.last_mut() {
-            Some(batch) if batch.len() < REVIEW_MAX && octets < BATCH_OCTETS => batch.push(seq),
+            Some(batch) if batch.len() < REVIEW_MAX && bytes < BATCH_BYTES => batch.push(seq),
             _ => {
                 batches.push(vec![seq]);
-                octets = 0;
+                bytes = 0;
             }
         }
         if let Some((_, row)) = query::open_at(view, domain, &State::OPEN, seq)?.pop() {
-            octets += query::envelope_octets(view, row.message)?;
+            bytes += query::envelope_bytes(view, row.message)?;
         }
     }
     Ok(batches)

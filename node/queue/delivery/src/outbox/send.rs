@@ -174,7 +174,7 @@ pub(super) async fn send(
         };
         let here = send_here(context, lease, domain, &report.mail, &mut connection);
         let attempted = context.by_any_node(lease, item, here).await;
-        let answer = Answer::of(context, report.report.seq, domain, &attempted);
+        let answer = Answer::from_attempt(context, report.report.seq, domain, &attempted);
         let Attempted { sent, may_end, .. } = attempted;
         // The next pass opens another connection for the others.
         let Some(fate) = sent.fate() else { return };

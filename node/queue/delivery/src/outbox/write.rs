@@ -245,12 +245,12 @@ async fn read(
     let mut reader = context.cluster.bodies().read(&original.body).await?;
     let mut header = Vec::new();
     let mut is_ascii = true;
-    while whole || header.len() < dsn::HEADER_OCTETS_MAX {
+    while whole || header.len() < dsn::HEADER_BYTES_MAX {
         let Some(chunk) = reader.next().await? else {
             break;
         };
         is_ascii &= chunk.is_ascii();
-        let room = dsn::HEADER_OCTETS_MAX - header.len();
+        let room = dsn::HEADER_BYTES_MAX - header.len();
         header.extend_from_slice(&chunk[..chunk.len().min(room)]);
     }
     Ok((header, is_ascii))

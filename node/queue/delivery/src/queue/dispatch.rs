@@ -353,7 +353,10 @@ mod tests {
     #[test]
     fn a_provider_never_gets_more_connections_than_it_publishes_however_slow_it_is() {
         let mut queue_state = QueueState::new(10);
-        queue_state.limit(Limits::of("aspmx.l.google.com", "mx.google.com ESMTP"));
+        queue_state.limit(Limits::for_server(
+            "aspmx.l.google.com",
+            "mx.google.com ESMTP",
+        ));
         let now = Instant::now();
         for _ in 0..8 {
             queue_state.begin_dialing(now);

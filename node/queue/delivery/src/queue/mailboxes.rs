@@ -78,7 +78,7 @@ pub(crate) enum Provider {
 }
 
 impl Provider {
-    pub(crate) fn of(host: &str, greeting: &str) -> Option<Self> {
+    pub(crate) fn recognise(host: &str, greeting: &str) -> Option<Self> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let greeting = greeting.to_ascii_lowercase();
         let is_in = |name: &&str| host.ends_with(name) || greeting.contains(name);
@@ -118,8 +118,8 @@ impl Limits {
     /// The provider's limits. Gmail and Google Workspace accept 60 messages a minute for a mailbox, 3,600 an hour and
     /// 86,400 a day, and lock a mailbox that gets more for a day. Exchange Online accepts 3,600 an hour for a mailbox,
     /// 1,200 of them from one sender. Both accept five connections from one address.
-    pub(crate) fn of(host: &str, greeting: &str) -> Self {
-        let provider = Provider::of(host, greeting);
+    pub(crate) fn for_server(host: &str, greeting: &str) -> Self {
+        let provider = Provider::recognise(host, greeting);
         if provider == Some(Provider::Google) {
             Self {
                 connections: Some(5),
@@ -221,7 +221,7 @@ pub(crate) struct Admitted {
 
 impl RecipientKeys {
     /// For the recipients in `pending`, which are indices in the envelope.
-    pub(crate) fn of(envelope: &Envelope, pending: &[u32]) -> Vec<Self> {
+    pub(crate) fn for_recipients(envelope: &Envelope, pending: &[u32]) -> Vec<Self> {
         let from = envelope.reverse_path.as_str().to_lowercase();
         let rcpt = |index: &u32| {
             let to = envelope.recipients.get(*index as usize)?;

@@ -63,7 +63,7 @@ pub(super) struct Queue {
     /// From a flush until the end of the pass: no message waits.
     is_flush: bool,
     /// The messages that are next, busy, or waiting.
-    known: BTreeMap<Seq, Known>,
+    known: BTreeMap<Seq, MessageState>,
     /// Busy messages whose attempt is under way, and its beginning.
     under_way: BTreeSet<(Instant, Seq)>,
     /// Messages that wait for their turn or for a connection. They go before retries.
@@ -97,7 +97,7 @@ pub(super) struct Page {
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct MessageState {
     /// When the message's row is read again. `None`: the message is next, or busy.
     at: Option<Instant>,
     /// When the recipients that have left their lines are tried again. The others do not wait for it.
@@ -553,7 +553,7 @@ impl Queue {
         self.next_pass = None;
     }
 
-    fn bring_forward(&mut self, now: Instant, which: impl Fn(&Known) -> bool) {
+    fn bring_forward(&mut self, now: Instant, which: impl Fn(&MessageState) -> bool) {
         self.no_retries_until = None;
         for waits in [&mut self.firsts, &mut self.retries] {
             for (mut at, seq) in std::mem::take(waits) {

@@ -40,7 +40,7 @@ const ASK_AGAIN_MIN: Duration = Duration::from_secs(2);
 const ASK_AGAIN_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tried {
+pub(super) enum AttemptOutcome {
     Delivered,
     Deferred(Deferral),
     /// The server is known to take no mail at all from this node.
@@ -88,11 +88,11 @@ pub(crate) struct HandOver {
     delivered_at: Option<Instant>,
     /// The last delivery, or the first failure after it.
     quiet_since: Option<Instant>,
-    asked: Option<Asked>,
+    asked: Option<HelpRequest>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct HelpRequest {
     nodes: Vec<NodeId>,
     /// `None` until the nodes have answered.
     again_at: Option<Instant>,
@@ -100,7 +100,7 @@ struct Asked {
 }
 
 impl HandOver {
-    pub(super) fn tried(&mut self, seq: Seq, tried: Tried, now: Instant) {
+    pub(super) fn tried(&mut self, seq: Seq, tried: AttemptOutcome, now: Instant) {
         self.forget(seq);
         self.deferred.remove(&seq);
         self.has_waited_in_vain |= self
@@ -108,8 +108,8 @@ impl HandOver {
             .remove(&seq)
             .is_some_and(|since| since + SLOW_CONTENT <= now);
         match tried {
-            Tried::Delivered => self.delivered(now),
-            Tried::Deferred(deferral) => {
+            AttemptOutcome::Delivered => self.delivered(now),
+            AttemptOutcome::Deferred(deferral) => {
                 self.is_shut_out = false;
                 self.deferred_with = Some(deferral.likeness);
                 self.deferred.insert(seq, deferral);
@@ -117,11 +117,11 @@ impl HandOver {
                     self.deferred.pop_first();
                 }
             }
-            Tried::ShutOut if !self.is_shut_out => {
+            AttemptOutcome::ShutOut if !self.is_shut_out => {
                 self.is_shut_out = true;
                 self.quiet_since = Some(now);
             }
-            Tried::ShutOut | Tried::Otherwise => {}
+            AttemptOutcome::ShutOut | AttemptOutcome::Otherwise => {}
         }
     }
 
@@ -160,7 +160,7 @@ impl HandOver {
             self.awaited_since = clock;
             self.quiet_since = Some(now);
         }
-        let has_unasked_node = |asked: &mut Asked| {
+        let has_unasked_node = |asked: &mut HelpRequest| {
             asked.again_at.is_some() && awaited.nodes.iter().any(|node| !asked.nodes.contains(node))
         };
         self.asked.take_if(has_unasked_node);
@@ -228,7 +228,7 @@ impl HandOver {
             .asked
             .as_ref()
             .map_or(ASK_AGAIN_MIN, |asked| asked.backoff * 2);
-        self.asked = Some(Asked {
+        self.asked = Some(HelpRequest {
             nodes: nodes.clone(),
             again_at: None,
             backoff: backoff.min(ASK_AGAIN_MAX),
@@ -262,7 +262,7 @@ mod tests {
             let now = start + Duration::from_secs(second);
             let nodes = vec![NodeId(2)];
             let deferred = |greylisted_until| {
-                Tried::Deferred(Deferral {
+                AttemptOutcome::Deferred(Deferral {
                     likeness: 451,
                     is_own_turn: word == "greylisted-in-its-turn",
                     greylisted_until,
@@ -279,17 +279,17 @@ mod tests {
                 }
                 "listed-after-its-content" => {
                     hand_over.content_begins(seq, now - SLOW_CONTENT);
-                    (Tried::ShutOut, Some(550))
+                    (AttemptOutcome::ShutOut, Some(550))
                 }
-                "accepted" => (Tried::Delivered, None),
+                "accepted" => (AttemptOutcome::Delivered, None),
                 "greylisted" | "greylisted-in-its-turn" => {
                     (deferred(CLOCK.plus(GREYLISTING_TIME)), None)
                 }
                 "deferred-for-long" => (deferred(CLOCK), Some(451)),
-                "refused" => (Tried::Otherwise, Some(554)),
-                "listed" => (Tried::ShutOut, Some(550)),
-                "listed-like-all" => (Tried::ShutOut, None),
-                "sender-refused" => (Tried::Otherwise, Some(550)),
+                "refused" => (AttemptOutcome::Otherwise, Some(554)),
+                "listed" => (AttemptOutcome::ShutOut, Some(550)),
+                "listed-like-all" => (AttemptOutcome::ShutOut, None),
+                "sender-refused" => (AttemptOutcome::Otherwise, Some(550)),
                 _ => panic!("{word}"),
             };
             hand_over.tried(seq, tried, now);

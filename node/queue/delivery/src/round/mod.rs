@@ -17,7 +17,7 @@ use holdfast_transport::primary::other_nodes;
 use tokio::time::Instant;
 
 pub(super) use hand_over::HandOver;
-use hand_over::{Awaited, Deferral, Tried};
+use hand_over::{AttemptOutcome, Awaited, Deferral};
 
 use crate::attempt::Attempt;
 use crate::domain_delivery::state::DeliveryState;
@@ -65,11 +65,11 @@ impl DeliveryState {
             .find(|result| result.about.is_some() && result.reply.starts_with('4'));
         let tried = if attempt.has_delivered() {
             self.report_failed_nodes(&job.entry);
-            Tried::Delivered
+            AttemptOutcome::Delivered
         } else if is_about_all {
-            Tried::ShutOut
+            AttemptOutcome::ShutOut
         } else if let Some(deferral) = deferral.filter(|_| verdict == Verdict::Deferred) {
-            Tried::Deferred(Deferral {
+            AttemptOutcome::Deferred(Deferral {
                 likeness: likeness(&deferral.reply),
                 is_own_turn: job.entry.round.waits_for(self.me()) && !job.entry.round.is_last(),
                 greylisted_until: job
@@ -78,7 +78,7 @@ impl DeliveryState {
                     .greylisted_until(self.me(), self.cluster().time()),
             })
         } else {
-            Tried::Otherwise
+            AttemptOutcome::Otherwise
         };
         self.hand_over
             .lock()

@@ -30,7 +30,7 @@ use crate::domain_delivery::state::DeliveryState;
 use crate::lease::policy::{Decision, ObservedLease, Plan, PolicyInputs, RENEW_INTERVAL};
 use pending_work::PendingWork;
 use starts::Starts;
-use tasks::Done;
+use tasks::TaskResult;
 use waiting::Waiting;
 
 /// How often all domains with queued mail are read. This is the longest delay after a lost effect.
@@ -73,7 +73,7 @@ pub(super) struct Scheduler {
     comparing: usize,
     waiting: Waiting,
     starts: Starts<Server>,
-    tasks: JoinSet<Done>,
+    tasks: JoinSet<TaskResult>,
     renewals: Interval,
     /// Tells the deliveries to finish.
     stop: CancellationToken,
@@ -108,7 +108,7 @@ impl Scheduler {
         let mut drained = self.cluster.drained();
         let is_drained = *drained.borrow_and_update();
         self.on_drain_change(is_drained).await;
-        let mut ticker = Ticker::of("leases");
+        let mut ticker = Ticker::for_task("leases");
         loop {
             let is_busy = ticker.is_awaited()
                 && (!self.acquiring.is_empty() || self.plan.waits_for_its_turn(Instant::now()));

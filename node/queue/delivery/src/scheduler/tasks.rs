@@ -19,7 +19,7 @@ use crate::lease::{Lease, requests};
 /// External servers that the other nodes are asked about at a time. A few show that this node's port 25 is closed.
 const COMPARING_MAX: usize = 2;
 
-pub(super) enum Done {
+pub(super) enum TaskResult {
     Acquired {
         domain: Domain,
         server: Option<Server>,
@@ -46,7 +46,7 @@ impl Scheduler {
         let cluster = self.cluster.clone();
         self.tasks.spawn(async move {
             let lease = requests::acquire(&cluster, &domain).await;
-            Done::Acquired {
+            TaskResult::Acquired {
                 domain,
                 server,
                 lease,
@@ -83,7 +83,7 @@ impl Scheduler {
             let started = state.started.clone();
             self.tasks.spawn(async move {
                 let _in_time = timeout(START_TIME_MAX, started.cancelled()).await;
-                Done::Started(server)
+                TaskResult::Started(server)
             });
         }
         let stop = self.stop.child_token();
@@ -102,7 +102,7 @@ impl Scheduler {
                 Ok(_) => requests::release(&state, None).await,
                 Err(error) => tracing::error!(%domain, %error, "the delivery for a domain failed"),
             }
-            Done::Delivered {
+            TaskResult::Delivered {
                 domain,
                 finish: finish.ok(),
             }
@@ -122,7 +122,7 @@ impl Scheduler {
             .collect();
         self.tasks.spawn(async move {
             requests::renew(&cluster, leases).await;
-            Done::Renewed
+            TaskResult::Renewed
         });
     }
 
@@ -168,17 +168,17 @@ impl Scheduler {
             let state = Arc::clone(state);
             self.tasks.spawn(async move {
                 health::compare(&state.destination).await;
-                Done::Compared
+                TaskResult::Compared
             });
         }
     }
 
-    pub(super) fn done(&mut self, done: Result<Done, tokio::task::JoinError>) {
+    pub(super) fn done(&mut self, done: Result<TaskResult, tokio::task::JoinError>) {
         match done {
-            Ok(Done::Renewed) => {}
-            Ok(Done::Compared) => self.comparing = self.comparing.saturating_sub(1),
-            Ok(Done::Started(server)) => self.starts.end(server),
-            Ok(Done::Acquired {
+            Ok(TaskResult::Renewed) => {}
+            Ok(TaskResult::Compared) => self.comparing = self.comparing.saturating_sub(1),
+            Ok(TaskResult::Started(server)) => self.starts.end(server),
+            Ok(TaskResult::Acquired {
                 domain,
                 server,
                 lease,
@@ -193,7 +193,7 @@ impl Scheduler {
                     self.starts.end(server);
                 }
             }
-            Ok(Done::Delivered { domain, finish }) => self.delivered(domain, finish),
+            Ok(TaskResult::Delivered { domain, finish }) => self.delivered(domain, finish),
             Err(error) => {
                 // It is unknown which lease was requested. Another request does no harm.
                 tracing::error!(%error, "a delivery task failed");

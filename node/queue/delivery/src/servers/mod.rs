@@ -45,12 +45,12 @@ impl fmt::Display for ServerName {
 
 impl ServerName {
     /// The lowest address of the preferred hosts, so that a host with several addresses is one server.
-    pub(super) async fn of(destination: &Destination) -> Option<Self> {
+    pub(super) async fn from_destination(destination: &Destination) -> Option<Self> {
         let target = timeout(LOOK_UP_TIME_MAX, destination.hosts())
             .await
             .ok()?
             .ok()?;
-        let provider = Provider::of(&target.hosts.first()?.name, "");
+        let provider = Provider::recognise(&target.hosts.first()?.name, "");
         let addresses = target.hosts.iter().flat_map(|host| {
             let known = host.addresses.known.iter();
             known.map(|ip| (host.rank, *ip))

@@ -57,7 +57,7 @@ pub(crate) enum Wait {
 #[derive(Debug, Default)]
 pub(super) struct Share<W> {
     ceiling: usize,
-    slots: BTreeMap<SlotId, Taken>,
+    slots: BTreeMap<SlotId, ConnectionUse>,
     last_id: u64,
     waiting: VecDeque<(Domain, W)>,
     others: BTreeMap<NodeId, (Use, Instant)>,
@@ -67,7 +67,7 @@ pub(super) struct Share<W> {
 }
 
 #[derive(Debug)]
-struct Taken {
+struct ConnectionUse {
     domain: Domain,
     since: Instant,
     progressed_at: Instant,
@@ -107,7 +107,7 @@ impl<W: Clone> Share<W> {
         }
         self.withdraw(domain);
         self.last_id += 1;
-        let taken = Taken {
+        let taken = ConnectionUse {
             domain: domain.clone(),
             since: now,
             progressed_at: now,
@@ -271,7 +271,7 @@ impl<W: Clone> Share<W> {
     }
 
     /// The slots whose sessions do not hang.
-    fn counted(&self, now: Instant) -> impl Iterator<Item = &Taken> {
+    fn counted(&self, now: Instant) -> impl Iterator<Item = &ConnectionUse> {
         self.slots
             .values()
             .filter(move |it| now < it.progressed_at + SLOW)

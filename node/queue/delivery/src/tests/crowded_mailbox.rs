@@ -164,7 +164,7 @@ impl Play {
             ),
         };
         let (code, text) = self.on_rate_limit;
-        let about = (!takes).then(|| Subject::of(stage, code, text));
+        let about = (!takes).then(|| Subject::classify(stage, code, text));
         let hangs_up = !takes && code == 421;
         let attempt = Attempt {
             results: vec![RecipientResult {

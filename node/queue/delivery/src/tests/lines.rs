@@ -25,7 +25,7 @@ struct Delivery {
 }
 
 impl Delivery {
-    fn of(mail: &[(u32, &[u32])]) -> Self {
+    fn with_mail(mail: &[(u32, &[u32])]) -> Self {
         let mut ledger = Ledger::default();
         for (sender, to) in mail {
             ledger.accept(*sender, to);
@@ -111,7 +111,7 @@ fn a_message_waits_for_the_answer_to_the_one_before_and_other_mail_does_not() {
         (BANK, &[ANN]),
         (SHOP, &[BOB]),
     ];
-    let mut delivery = Delivery::of(&mail);
+    let mut delivery = Delivery::with_mail(&mail);
     let first = delivery.begin(1, &[ANN]);
     delivery.begin(3, &[ANN]);
     delivery.begin(4, &[BOB]);
@@ -128,7 +128,7 @@ fn each_recipient_of_a_message_gets_it_in_its_own_order() {
         (SHOP, &[BOB]),
         (SHOP, &[ANN]),
     ];
-    let mut delivery = Delivery::of(&mail);
+    let mut delivery = Delivery::with_mail(&mail);
     let slow = delivery.begin(1, &[ANN]);
     assert_eq!(delivery.drain(), [2, 3], "for bob");
     delivery.deliver(&slow);
@@ -144,7 +144,7 @@ fn a_deferred_message_is_overtaken_at_once_and_only_at_the_mailbox_that_deferred
         (SHOP, &[BOB]),
         (SHOP, &[ANN]),
     ];
-    let mut delivery = Delivery::of(&mail);
+    let mut delivery = Delivery::with_mail(&mail);
     let slow = delivery.begin(1, &[ANN]);
     let deferred = delivery.begin(2, &[BOB]);
     delivery.answer(&deferred);
@@ -160,7 +160,7 @@ fn a_deferred_message_is_overtaken_at_once_and_only_at_the_mailbox_that_deferred
 
 #[test]
 fn a_message_keeps_its_position_after_broken_connections_unless_it_breaks_them_all() {
-    let mut delivery = Delivery::of(&[(SHOP, &[ANN][..]); 2]);
+    let mut delivery = Delivery::with_mail(&[(SHOP, &[ANN][..]); 2]);
     for _ in 1..TRIES_IF_SUSPECT {
         let job = delivery.begin(1, &[ANN]);
         delivery.interrupt(&job);
@@ -174,7 +174,7 @@ fn a_message_keeps_its_position_after_broken_connections_unless_it_breaks_them_a
 
 #[test]
 fn a_message_that_hangs_is_overtaken_and_has_its_position_again_when_the_connection_breaks() {
-    let mut delivery = Delivery::of(&[(SHOP, &[ANN][..]); 3]);
+    let mut delivery = Delivery::with_mail(&[(SHOP, &[ANN][..]); 3]);
     let hangs = delivery.begin(1, &[ANN]);
     delivery.now += HANG_TIME;
     assert!(delivery.take().is_none());
@@ -189,7 +189,7 @@ fn a_message_that_hangs_is_overtaken_and_has_its_position_again_when_the_connect
 #[test]
 fn a_run_of_100_000_messages_delays_no_other_and_each_is_read_twice() {
     const RUN: usize = 100_000;
-    let mut delivery = Delivery::of(&vec![(SHOP, &[ANN][..]); RUN]);
+    let mut delivery = Delivery::with_mail(&vec![(SHOP, &[ANN][..]); RUN]);
     let other = delivery.ledger.accept(BANK, &[ANN]);
     let first = delivery.begin(1, &[ANN]);
     assert_eq!(delivery.drain(), [other.0]);
@@ -201,7 +201,7 @@ fn a_run_of_100_000_messages_delays_no_other_and_each_is_read_twice() {
 
 #[test]
 fn one_connection_is_shared_by_a_long_run_and_the_mail_behind_it() {
-    let mut delivery = Delivery::of(&vec![(SHOP, &[ANN][..]); 5_000]);
+    let mut delivery = Delivery::with_mail(&vec![(SHOP, &[ANN][..]); 5_000]);
     let other = delivery.ledger.accept(SHOP, &[BOB]);
     let position = delivery.drain().iter().position(|seq| *seq == other.0);
     assert!(position.is_some_and(|at| at < 50), "{position:?}");
@@ -209,7 +209,7 @@ fn one_connection_is_shared_by_a_long_run_and_the_mail_behind_it() {
 
 #[test]
 fn a_line_whose_wait_is_not_remembered_stays_in_order_and_survives_a_deletion() {
-    let mut delivery = Delivery::of(&[]);
+    let mut delivery = Delivery::with_mail(&[]);
     delivery.state.limit(Limits::per_minute(1));
     for sender in 0..=WAITS_MAX as u32 {
         delivery.ledger.accept(sender, &[BOB]);
@@ -233,7 +233,7 @@ fn a_line_whose_wait_is_not_remembered_stays_in_order_and_survives_a_deletion() 
 #[test]
 fn a_message_for_two_mailboxes_keeps_the_rate_of_each() {
     let mail = [(BANK, &[ANN, BOB][..]), (7, &[BOB]), (SHOP, &[ANN, BOB])];
-    let mut delivery = Delivery::of(&mail);
+    let mut delivery = Delivery::with_mail(&mail);
     delivery.state.limit(Limits::per_minute(1));
     assert_eq!(delivery.drain(), [1]);
     for minute in [&[2, 3][..], &[3]] {
@@ -245,7 +245,7 @@ fn a_message_for_two_mailboxes_keeps_the_rate_of_each() {
 
 #[test]
 fn redelivered_mail_comes_once_more_and_in_order_also_while_it_is_busy() {
-    let mut delivery = Delivery::of(&[(SHOP, &[ANN][..]); 4]);
+    let mut delivery = Delivery::with_mail(&[(SHOP, &[ANN][..]); 4]);
     for seq in 1..=2 {
         let job = delivery.begin(seq, &[ANN]);
         delivery.deliver(&job);
@@ -263,7 +263,7 @@ fn redelivered_mail_comes_once_more_and_in_order_also_while_it_is_busy() {
 
 #[test]
 fn a_redelivered_recipient_does_not_wait_for_the_retry_of_another() {
-    let mut delivery = Delivery::of(&[(SHOP, &[ANN, BOB])]);
+    let mut delivery = Delivery::with_mail(&[(SHOP, &[ANN, BOB])]);
     let job = delivery.begin(1, &[ANN, BOB]);
     delivery.answer(&job);
     delivery.record(&job, &[ANN], After::Retry(LONG));

@@ -14,7 +14,7 @@ use holdfast_mail::Domain;
 
 use super::Sender;
 
-/// The most senders in one report, about 100 octets each.
+/// The most senders in one report, about 100 bytes each.
 pub(crate) const SHARED_MAX: usize = 2_000;
 
 /// The tries of one sender for one domain.
@@ -88,11 +88,11 @@ fn to_wire(shared: &DeferredTry) -> wire::Knock {
 }
 
 fn from_wire(shared: wire::Knock) -> Option<DeferredTry> {
-    let octets = &shared.network[..];
-    let sender = match octets.len() {
-        4 => Sender::Network(<[u8; 4]>::try_from(octets).ok()?.into()),
-        16 => Sender::Network(<[u8; 16]>::try_from(octets).ok()?.into()),
-        _ => Sender::Envelope(octets.try_into().ok()?),
+    let bytes = &shared.network[..];
+    let sender = match bytes.len() {
+        4 => Sender::Network(<[u8; 4]>::try_from(bytes).ok()?.into()),
+        16 => Sender::Network(<[u8; 16]>::try_from(bytes).ok()?.into()),
+        _ => Sender::Envelope(bytes.try_into().ok()?),
     };
     Some(DeferredTry {
         sender,

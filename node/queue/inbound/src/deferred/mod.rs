@@ -81,7 +81,9 @@ impl DeferredSenders {
         now: Timestamp,
     ) -> bool {
         let by_network = self.networks.count_try(Sender::at(client), domain, now);
-        self.envelopes.count_try(Sender::of(from, to), domain, now) || by_network
+        self.envelopes
+            .count_try(Sender::from_envelope(from, to), domain, now)
+            || by_network
     }
 }
 
@@ -192,7 +194,7 @@ pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster
     });
     let mut ticks = tokio::time::interval(REPORT_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut ticker = Ticker::of("deferred senders");
+    let mut ticker = Ticker::for_task("deferred senders");
     loop {
         ticker.after(ticks.tick()).await;
         let unreported = {
@@ -220,7 +222,7 @@ impl Sender {
         })
     }
 
-    fn of(from: &ReversePath, to: &Address) -> Self {
+    fn from_envelope(from: &ReversePath, to: &Address) -> Self {
         let addresses = format!("{}\n{to}", from.as_str()).to_lowercase();
         let mut hash = [0; 8];
         blake3::Hasher::new()

@@ -3,7 +3,7 @@
 //! The body store cannot serve here: it returns only flushed bodies, and rspamd is asked before the flush.
 
 /// Of a longer message, rspamd gets only the beginning. Each message that arrives may have a copy in memory.
-const OCTETS_MAX: usize = 512 << 10;
+const BYTES_MAX: usize = 512 << 10;
 
 pub(crate) struct ContentCopy {
     /// `None`: rspamd is not configured.
@@ -21,7 +21,7 @@ impl ContentCopy {
 
     pub(crate) fn read(&mut self, piece: &[u8]) {
         if let Some(copy) = &mut self.content {
-            let room = OCTETS_MAX - copy.len();
+            let room = BYTES_MAX - copy.len();
             self.is_truncated |= piece.len() > room;
             copy.extend_from_slice(&piece[..piece.len().min(room)]);
         }
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn of_a_long_message_the_beginning_is_copied() {
-        let piece = vec![b'a'; OCTETS_MAX / 2];
+        let piece = vec![b'a'; BYTES_MAX / 2];
         let mut copy = ContentCopy::new(true);
         copy.read(&piece);
         copy.read(&piece);

@@ -41,7 +41,7 @@ const HOST_NAME_TESTS: [&str; 4] = [
 const RECIPIENTS_MAX: usize = 100;
 
 /// The longest answer. An answer lists all links and addresses of the message.
-const ANSWER_OCTETS_MAX: usize = 4 << 20;
+const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 const ACTIONS: [(&str, Suspicion); 8] = [
     ("no action", Suspicion::None),
@@ -123,7 +123,7 @@ impl Rspamd {
         let _slot = self.request_slots.acquire().await?;
         let names = original_client::names(resolver, message.client, HOST_NAME_TIME_MAX).await;
         let request = self.request(&names.confirmed, message, content).await?;
-        let answer = exchange(self.connect().await?, request, ANSWER_OCTETS_MAX).await?;
+        let answer = exchange(self.connect().await?, request, ANSWER_BYTES_MAX).await?;
         if answer.status() != StatusCode::OK {
             return Err(format!("{} answers {}", self.address, answer.status()).into());
         }

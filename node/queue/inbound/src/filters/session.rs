@@ -47,7 +47,7 @@ enum Treatment {
 }
 
 impl Treatment {
-    fn of(policy: &Policy, reach: Option<&Reach>, now: Timestamp) -> Self {
+    fn choose(policy: &Policy, reach: Option<&Reach>, now: Timestamp) -> Self {
         // Senders can go to the primary under the same conditions as with `--while-up defer`.
         let deferring = Policy {
             while_up: WhileUp::Defer,
@@ -229,7 +229,7 @@ impl<'a> SessionFilters<'a> {
             Ok(Some(_)) => query::reach(&view, domain).ok().flatten(),
             _ => None,
         };
-        Treatment::of(&policy, reach.as_ref(), (self.shared.clock)())
+        Treatment::choose(&policy, reach.as_ref(), (self.shared.clock)())
     }
 
     /// The recipients' domains, under the names by which the cluster knows them.
@@ -349,14 +349,14 @@ mod tests {
             (Filter::Refuse, relay, None, Treatment::Marked),
         ] {
             let policy = policy(filter, while_up);
-            let treatment = Treatment::of(&policy, reach, minute(112));
+            let treatment = Treatment::choose(&policy, reach, minute(112));
             assert_eq!(treatment, expected, "{filter:?} {while_up:?} {reach:?}");
         }
         let signed_in_only = Policy {
             signed_in_only: true,
             ..policy(Filter::Refuse, relay)
         };
-        let treatment = Treatment::of(&signed_in_only, Some(&up), minute(112));
+        let treatment = Treatment::choose(&signed_in_only, Some(&up), minute(112));
         assert_eq!(
             treatment,
             Treatment::Rejected,

@@ -15,10 +15,10 @@ const DOMAINS_MAX: usize = 10_000;
 const PROOF: Proof = Proof::Unknown;
 
 #[derive(Default)]
-pub(crate) struct PassedHistory(Mutex<HashMap<Domain, Seen>>);
+pub(crate) struct PassedHistory(Mutex<HashMap<Domain, PrimaryHistory>>);
 
 #[derive(Default)]
-struct Seen {
+struct PrimaryHistory {
     own: AcceptanceHistory,
     refused_at: Timestamp,
     /// A copy of the ledger's history while the ledger doubts the primary. Passed mail can end the doubt in this copy.
@@ -74,7 +74,7 @@ impl PassedHistory {
         })
     }
 
-    fn change<T>(&self, domain: &Domain, change: impl FnOnce(&mut Seen) -> T) -> T {
+    fn change<T>(&self, domain: &Domain, change: impl FnOnce(&mut PrimaryHistory) -> T) -> T {
         let mut domains = self.0.lock();
         if domains.len() >= DOMAINS_MAX
             && !domains.contains_key(domain)
@@ -86,7 +86,7 @@ impl PassedHistory {
     }
 }
 
-impl Seen {
+impl PrimaryHistory {
     fn all(&mut self) -> impl Iterator<Item = &mut AcceptanceHistory> {
         let adopted = self.adopted_doubt.and(Some(&mut self.adopted));
         adopted.into_iter().chain([&mut self.own])

@@ -35,7 +35,7 @@ use tokio::time::timeout;
 
 use super::Shared;
 use limits::PassSlot;
-use refusals::{Given, PassedRefusals};
+use refusals::{PassedRefusals, TransactionPart};
 
 /// How long one step of the session's opening may take.
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ const CALLOUTS_MAX: usize = 50;
 /// after twenty (`smtpd_soft_error_limit`, `smtpd_hard_error_limit`).
 const REFUSALS_MAX: usize = 10;
 
-/// The longest text of an answer, characters. A reply line has at most 512 octets (RFC 5321 section 4.5.3.1.5).
+/// The longest text of an answer, characters. A reply line has at most 512 bytes (RFC 5321 section 4.5.3.1.5).
 const TEXT_CHARS_MAX: usize = 480;
 
 /// An open session with the primary, for one message.
@@ -180,7 +180,7 @@ impl PrimarySession {
         if result.fate == Fate::Known {
             return Ok(None);
         }
-        match refusal(&result, self.passed_refusals, Given::Envelope) {
+        match refusal(&result, self.passed_refusals, TransactionPart::Envelope) {
             Some(refusal) => {
                 self.refusals += 1;
                 Ok(Some(refusal))
@@ -223,9 +223,9 @@ impl PrimarySession {
                     self.slot.failed();
                 }
                 let given = if content.left == 0 {
-                    Given::Content
+                    TransactionPart::Content
                 } else {
-                    Given::Envelope
+                    TransactionPart::Envelope
                 };
                 let passed = decide(&outcome, self.passed_refusals, given);
                 self.close();
@@ -295,7 +295,7 @@ fn is_failure(outcome: &Outcome) -> bool {
     outcome.connection_failed && !outcome.is_untried && outcome.results.iter().any(is_unanswered)
 }
 
-fn decide(outcome: &Outcome, passed_refusals: PassedRefusals, given: Given) -> Passed {
+fn decide(outcome: &Outcome, passed_refusals: PassedRefusals, given: TransactionPart) -> Passed {
     let results = &outcome.results;
     let left = results
         .iter()
@@ -332,7 +332,7 @@ fn decide(outcome: &Outcome, passed_refusals: PassedRefusals, given: Given) -> P
 fn refusal(
     result: &RecipientResult,
     passed_refusals: PassedRefusals,
-    given: Given,
+    given: TransactionPart,
 ) -> Option<Reply> {
     let is_for_sender = result.about.is_some_and(Subject::may_end_mail);
     let refusal = reply(&result.reply).filter(|_| is_for_sender)?;
@@ -429,25 +429,25 @@ mod tests {
             (
                 Subject::Mailbox,
                 "550 5.1.1 No such user",
-                Given::Envelope,
+                TransactionPart::Envelope,
                 true,
             ),
             (
                 Subject::Mailbox,
                 "554 5.7.1 Access denied",
-                Given::Envelope,
+                TransactionPart::Envelope,
                 false,
             ),
             (
                 Subject::Message,
                 "554 5.7.1 Sender rejected",
-                Given::Envelope,
+                TransactionPart::Envelope,
                 false,
             ),
             (
                 Subject::Message,
                 "554 5.7.1 Spam message rejected",
-                Given::Content,
+                TransactionPart::Content,
                 true,
             ),
         ] {
@@ -479,7 +479,11 @@ mod tests {
             (&[taken, spam], None),
             (&[(None, "the connection was lost")], None),
         ] {
-            let reported = match decide(&outcome(answers), PassedRefusals::All, Given::Content) {
+            let reported = match decide(
+                &outcome(answers),
+                PassedRefusals::All,
+                TransactionPart::Content,
+            ) {
                 Passed::Answered(reply) => Some(reply.code),
                 Passed::Queued(_) => None,
             };
@@ -494,7 +498,7 @@ mod tests {
             queued(decide(
                 &outcome(&[taken, spam]),
                 PassedRefusals::All,
-                Given::Content
+                TransactionPart::Content
             )),
             [1]
         );
@@ -503,11 +507,15 @@ mod tests {
             queued(decide(
                 &outcome(&[spam]),
                 PassedRefusals::None,
-                Given::Content
+                TransactionPart::Content
             )),
             [0]
         );
-        let temporary = decide(&outcome(&[later]), PassedRefusals::None, Given::Content);
+        let temporary = decide(
+            &outcome(&[later]),
+            PassedRefusals::None,
+            TransactionPart::Content,
+        );
         assert!(matches!(temporary, Passed::Answered(_)));
     }
 }

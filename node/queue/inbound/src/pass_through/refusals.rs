@@ -16,15 +16,20 @@ pub(crate) enum PassedRefusals {
 
 /// What the primary has been given when it answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Given {
+pub(super) enum TransactionPart {
     Envelope,
     Content,
 }
 
 impl PassedRefusals {
     /// Whether the sender gets this `5xx` of the primary.
-    pub(super) fn include(self, reply: &str, about: Option<Subject>, given: Given) -> bool {
-        let is_of_content = given == Given::Content && about == Some(Subject::Message);
+    pub(super) fn include(
+        self,
+        reply: &str,
+        about: Option<Subject>,
+        given: TransactionPart,
+    ) -> bool {
+        let is_of_content = given == TransactionPart::Content && about == Some(Subject::Message);
         match self {
             Self::None => false,
             Self::MailboxAndContent => is_of_content || names_unknown_mailbox(reply),

@@ -12,7 +12,7 @@ use holdfast_ledger::customers::signing::PrivateKey;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_mail::auth::canonical_body::{CanonicalBody, Form};
-use holdfast_mail::content::header_fields::{self, DECODED_OCTETS_MAX};
+use holdfast_mail::content::header_fields::{self, DECODED_BYTES_MAX};
 use holdfast_system::compute::{Busy, Pool};
 use mail_auth::common::crypto::Algorithm;
 use mail_auth::common::headers::HeaderWriter as _;
@@ -86,7 +86,7 @@ pub struct Signer {
     key: PrivateKey,
     /// Names and values, in the order in which they are signed.
     fields: Vec<(&'static str, Vec<u8>)>,
-    /// Octets of the header section that were not read yet.
+    /// Bytes of the header section that were not read yet.
     header_left: usize,
     body: CanonicalBody,
     hash: Sha256,
@@ -196,7 +196,7 @@ fn author(content: &[u8]) -> Option<Domain> {
     let [value] = values(content, "From")?[..] else {
         return None;
     };
-    if value.len() > DECODED_OCTETS_MAX {
+    if value.len() > DECODED_BYTES_MAX {
         return None;
     }
     holdfast_message::only_address(value)?.domain().cloned()

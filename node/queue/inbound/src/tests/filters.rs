@@ -110,7 +110,7 @@ async fn doubtful_mail_is_marked_or_refused_while_the_primary_is_down() {
             ..holdfast_config::Filters::default()
         }));
     });
-    let sessions = Sessions::of(&node, &[blocklists().await]);
+    let sessions = Sessions::on_node(&node, &[blocklists().await]);
     node.observe(Some("refused")).await;
     let off = Filter::Off;
     let mark = Filter::Mark;
@@ -180,7 +180,7 @@ async fn padding_does_not_get_spam_past_rspamd_unmarked() {
             ..holdfast_config::Filters::default()
         }));
     });
-    let sessions = Sessions::of(&node, &[blocklists().await]);
+    let sessions = Sessions::on_node(&node, &[blocklists().await]);
     node.observe(Some("refused")).await;
     set(&node, Filter::Refuse).await;
     let content = format!("Subject: reject\r\n\r\n{}", "padding\r\n".repeat(100_000));
@@ -212,7 +212,7 @@ async fn send_past_silent_filters() -> Duration {
             ..holdfast_config::Filters::default()
         }));
     });
-    let sessions = Sessions::of(&node, &[blocklists().await]);
+    let sessions = Sessions::on_node(&node, &[blocklists().await]);
     node.observe(Some("refused")).await;
     set(&node, Filter::Refuse).await;
     let begin = Instant::now();
@@ -235,7 +235,7 @@ async fn no_filter_is_asked_about_mail_that_is_passed_through() {
             ..holdfast_config::Filters::default()
         }));
     });
-    let sessions = Sessions::of(&node, &[blocklists().await]);
+    let sessions = Sessions::on_node(&node, &[blocklists().await]);
     set(&node, Filter::Refuse).await;
     let reply = send(&sessions, LISTED, "Subject: hi\r\n\r\nreject\r\n").await;
     assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");

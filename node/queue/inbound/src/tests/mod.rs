@@ -237,7 +237,7 @@ struct Sessions {
 }
 
 impl Sessions {
-    fn of(node: &TestNode, name_servers: &[SocketAddr]) -> Self {
+    fn on_node(node: &TestNode, name_servers: &[SocketAddr]) -> Self {
         Self::with_limits(node, name_servers, PassLimits::default())
     }
 

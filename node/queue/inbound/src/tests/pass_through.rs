@@ -36,7 +36,7 @@ fn content(word: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_sender_gets_the_primarys_own_answer_and_nothing_is_queued() {
     let (node, primary) = passing().await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     for (word, expected) in [
         ("hello", "250 2.0.0 Ok: queued as 4F"),
@@ -59,7 +59,7 @@ async fn the_sender_gets_the_primarys_own_answer_and_nothing_is_queued() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_recipient_that_the_primary_refuses_does_not_spoil_the_others() {
     let (node, primary) = passing().await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     client.ask("MAIL FROM:<joe@sender.example>").await;
     let refused = client.ask("RCPT TO:<unknown@foo.example>").await;
@@ -78,7 +78,7 @@ async fn one_recipient_that_the_primary_refuses_does_not_spoil_the_others() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_session_with_the_primary_ends_with_the_transaction() {
     let (node, _primary) = passing().await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     client.ask("MAIL FROM:<joe@sender.example>").await;
     let reply = client.ask("RCPT TO:<ann@foo.example>").await;
@@ -103,7 +103,7 @@ async fn a_primary_that_is_told_the_client_refuses_it_itself() {
     let domain = domain("foo.example");
     node.propose(Command::SetRoute { domain, route }).await;
     node.observe(None).await;
-    let sessions = Sessions::of(&node, &[name_server(Vec::new()).await]);
+    let sessions = Sessions::on_node(&node, &[name_server(Vec::new()).await]);
     let blocked = "554 5.7.1 Client host [198.51.100.7] blocked using zen.example";
     for (client, expected) in [("192.0.2.7", "250 2.1.5 Ok"), ("198.51.100.7", blocked)] {
         let mut client = sessions.client(client).await;
@@ -151,7 +151,7 @@ async fn a_message_is_queued_once_if_the_primary_gives_no_answer_for_its_sender(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_sender_or_one_that_guesses_names_changes_nothing_for_the_others() {
     let (node, primary) = passing().await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     // The primary has ended the session before the content was complete.
     client.send(&["idle@foo.example"], &content("slow")).await;
@@ -174,7 +174,7 @@ async fn a_slow_sender_or_one_that_guesses_names_changes_nothing_for_the_others(
 async fn a_pause_or_a_new_primary_applies_to_a_message_that_is_arriving() {
     for is_paused in [true, false] {
         let (node, primary) = passing().await;
-        let sessions = Sessions::of(&node, &[]);
+        let sessions = Sessions::on_node(&node, &[]);
         let mut client = sessions.client("127.0.0.1").await;
         client.begin_data("joe@sender.example", ANN).await;
         if is_paused {
@@ -195,7 +195,7 @@ async fn a_pause_or_a_new_primary_applies_to_a_message_that_is_arriving() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stops_queues_the_message() {
     let (node, primary) = passing().await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     client.begin_data("joe@sender.example", ANN).await;
     sessions.stop.send_replace(true);
@@ -209,7 +209,7 @@ async fn a_node_that_stops_queues_the_message() {
 async fn a_full_queue_does_not_keep_mail_from_a_primary_that_is_up() {
     let (node, primary) = passing().await;
     fill_the_quota(&node).await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     client.ask("MAIL FROM:<>").await;
     client.expect_rcpt("ann", "452 4.2.2 ").await;
@@ -240,7 +240,7 @@ async fn a_message_is_queued_if_the_primary_is_slow_to_answer_about_its_recipien
 async fn a_message_that_has_reached_a_mailbox_is_queued_beyond_the_quota() {
     let (node, primary) = passing().await;
     fill_the_quota(&node).await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     let recipients = ["ann@foo.example", "alone@foo.example"];
     let reply = client.send(&recipients, &content("hello")).await;
@@ -265,7 +265,7 @@ async fn a_message_that_has_reached_a_mailbox_is_queued_beyond_the_quota() {
 async fn before_the_upgrade_is_finalized_nothing_is_passed_whose_rest_could_not_be_queued() {
     let (node, primary) = passing_at(level::FATES - 1).await;
     fill_the_quota(&node).await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     let recipients = ["ann@foo.example", "alone@foo.example"];
     let reply = client.send(&recipients, &content("hello")).await;
@@ -292,7 +292,7 @@ async fn fill_the_quota(node: &TestNode) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_does_not_overtake_queued_mail_of_its_sender_for_the_same_mailbox() {
     let (node, primary) = passing().await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     let passed = "250 2.0.0 Ok: queued as 4F";
     client.send(ANN, &content("blocklist")).await;
@@ -308,7 +308,7 @@ async fn a_message_does_not_overtake_queued_mail_of_its_sender_for_the_same_mail
 
     // A message that the primary did not answer waits for half an hour, and delays no other.
     client.send(EVE, &content("leave")).await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     assert_eq!(client.send(EVE, &content("next")).await, passed);
     assert_eq!(node.queued("foo.example").len(), 3);
@@ -319,7 +319,7 @@ async fn a_message_does_not_overtake_queued_mail_of_its_sender_for_the_same_mail
 async fn messages_for_several_domains_and_notifications_are_queued() {
     let (node, primary) = passing().await;
     node.configure("bar.example").await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     for recipients in [
         ["ann@foo.example", "ann@bar.example"],

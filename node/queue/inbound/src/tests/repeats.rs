@@ -56,7 +56,7 @@ async fn equal_messages_without_a_message_id_are_different_messages() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn equal_messages_of_senders_that_all_wait_for_their_answers_are_all_queued() {
     let node = TestNode::open().await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let senders = (0..20).map(|_| async {
         let mut client = sessions.client("127.0.0.1").await;
         for _ in 0..3 {
@@ -77,7 +77,7 @@ async fn a_queued_message_that_its_sender_repeats_does_not_go_to_the_primary_too
 
     node.set_primary("foo.example", primary.port).await;
     node.observe(None).await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     let again = client.send(TO, &message("hello")).await;
     let queued = node.queued("foo.example");
@@ -90,7 +90,7 @@ async fn a_queued_message_that_its_sender_repeats_does_not_go_to_the_primary_too
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sender_that_leaves_while_the_primary_thinks_and_tries_again_is_delivered_once() {
     let (node, primary) = passing().await;
-    let sessions = Sessions::of(&node, &[]);
+    let sessions = Sessions::on_node(&node, &[]);
     let mut impatient = sessions.client("127.0.0.1").await;
     impatient.send_without_waiting(TO, &message("think")).await;
     until(30, "the message", || primary.accepted().len() == 1).await;

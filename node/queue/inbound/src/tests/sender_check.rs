@@ -50,7 +50,7 @@ async fn an_rsa_signature_counts_if_its_key_is_long_enough_and_the_header_is_unc
         let zone = vec![("s._domainkey.a.example", record.to_owned())];
         // Keys come from the next name server too, if the first one fails.
         let broken = name_server(vec![("s._domainkey.a.example", "SERVFAIL".to_owned())]).await;
-        let sessions = Sessions::of(&node, &[broken, name_server(zone).await]);
+        let sessions = Sessions::on_node(&node, &[broken, name_server(zone).await]);
         for (from, expected) in [
             ("ann", unchanged),
             ("eve", &unchanged.replace("pass", "fail")),
@@ -92,7 +92,7 @@ async fn check_senders(wait_max: Duration) {
         ("failing._domainkey.a.example", "SERVFAIL"),
     ];
     zone.extend(records.map(|(name, data)| (name, data.to_owned())));
-    let sessions = Sessions::of(&node, &[name_server(zone).await]);
+    let sessions = Sessions::on_node(&node, &[name_server(zone).await]);
     let signer = DkimSigner::from_key(key)
         .domain("a.example")
         .selector("s")

@@ -8,7 +8,7 @@ use holdfast_cluster::acceptor::Draft;
 use holdfast_cluster::now;
 use holdfast_ledger::SenderCheck;
 use holdfast_mail::auth::authentication_results;
-use holdfast_mail::content::header_fields::{self, DECODED_OCTETS_MAX};
+use holdfast_mail::content::header_fields::{self, DECODED_BYTES_MAX};
 use holdfast_mail::content::trace::{Arrival, received};
 use holdfast_mail::content::{opening, spam_status};
 use holdfast_mail::{Domain, mutant};
@@ -204,7 +204,7 @@ impl Content {
         let (what, limit) = if self.is_header_too_long() {
             ("header", HEADER_BYTES_MAX)
         } else if self.sender_check != SenderCheck::Off && self.is_from_too_long() {
-            ("From field", DECODED_OCTETS_MAX)
+            ("From field", DECODED_BYTES_MAX)
         } else {
             return None;
         };
@@ -223,7 +223,7 @@ impl Content {
     /// The sender check decodes all From fields.
     fn is_from_too_long(&self) -> bool {
         let fields = header_fields::named(&self.header, "From");
-        fields.map(<[u8]>::len).sum::<usize>() > DECODED_OCTETS_MAX
+        fields.map(<[u8]>::len).sum::<usize>() > DECODED_BYTES_MAX
     }
 
     /// Keeps the header section, and hashes the body for the signatures in it.

@@ -82,7 +82,7 @@ pub(super) struct Transaction<'a> {
     authorized: Option<Authorized>,
     recipients: Vec<Recipient>,
     /// The length of these recipients with their ORCPT parameters.
-    recipient_octets: usize,
+    recipient_bytes: usize,
     /// The session with the primary, if this transaction is passed through. All recipients are in its domain.
     primary: Option<Box<PrimarySession>>,
     /// How long this transaction has waited for the primary's answers about recipients.
@@ -122,7 +122,7 @@ impl<'a> Transaction<'a> {
             mail: None,
             authorized: None,
             recipients: Vec::new(),
-            recipient_octets: 0,
+            recipient_bytes: 0,
             primary: None,
             waited_for_primary: Duration::ZERO,
             message: None,
@@ -203,7 +203,7 @@ impl<'a> Transaction<'a> {
         self.mail = None;
         self.authorized = None;
         self.recipients.clear();
-        self.recipient_octets = 0;
+        self.recipient_bytes = 0;
         self.close_primary_session();
         self.waited_for_primary = Duration::ZERO;
         self.message = None;

@@ -16,7 +16,7 @@ use crate::submission::{self, NoRoom};
 
 /// The total size of a message's recipients and ORCPT parameters, which bounds a session's memory. A hundred recipients
 /// of any length always fit (RFC 5321 section 4.5.3.1.8).
-const RECIPIENT_OCTETS_MAX: usize = 256 << 10;
+const RECIPIENT_BYTES_MAX: usize = 256 << 10;
 
 impl Transaction<'_> {
     pub(super) async fn rcpt(&mut self, mut recipient: Recipient, session: &Session) -> Reply {
@@ -157,13 +157,13 @@ impl Transaction<'_> {
 
     fn add(&mut self, recipient: Recipient) -> Reply {
         let orcpt = recipient.orcpt.as_ref().map_or(0, String::len);
-        let octets = self.recipient_octets + recipient.address.as_str().len() + orcpt;
-        if octets > RECIPIENT_OCTETS_MAX {
+        let bytes = self.recipient_bytes + recipient.address.as_str().len() + orcpt;
+        if bytes > RECIPIENT_BYTES_MAX {
             let text =
                 "too many recipients in one message; please send it to the others separately";
             return self.reject("too_many_recipients", Reply::new(452, 5, 3, text));
         }
-        self.recipient_octets = octets;
+        self.recipient_bytes = bytes;
         self.recipients.push(recipient);
         Reply::new(250, 1, 5, "Ok")
     }

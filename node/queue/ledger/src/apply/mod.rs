@@ -25,12 +25,12 @@ pub const TOKENS_MAX: usize = 1_000;
 /// The longest lease. A delivering node renews it. If a node fails, its domains wait no longer than this.
 pub const LEASE_TTL_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// Octets of a stored answer: one reply line of RFC 5321 section 4.5.3.1.5.
-pub const REPLY_TEXT_OCTETS_MAX: usize = 512;
+/// Bytes of a stored answer: one reply line of RFC 5321 section 4.5.3.1.5.
+pub const REPLY_TEXT_BYTES_MAX: usize = 512;
 
-/// Octets of a body: 1 TiB. This is much more than SMTP can transfer, and sums of such values cannot overflow.
+/// Bytes of a body: 1 TiB. This is much more than SMTP can transfer, and sums of such values cannot overflow.
 /// Without this limit, one wrong length could break the counts, and so every replica.
-pub const BODY_OCTETS_MAX: u64 = 1 << 40;
+pub const BODY_BYTES_MAX: u64 = 1 << 40;
 
 /// Commands in one entry. The position in the entry has 16 bits in a [`Seq`].
 pub const COMMANDS_PER_BATCH_MAX: usize = 1 << 16;

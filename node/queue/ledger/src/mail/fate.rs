@@ -254,7 +254,7 @@ impl Silence {
     /// Why the sender would not be notified if this recipient failed now. `None`: it would be. `is_spam`: the
     /// primary's last answer was a refusal as spam. `level` is the cluster's feature level.
     #[must_use]
-    pub fn of(
+    pub fn for_recipient(
         envelope: &Envelope,
         recipient: u32,
         cause: Cause,
@@ -278,7 +278,7 @@ impl Silence {
         }
     }
 
-    /// Like [`Self::of`], for a recipient with this last answer. A failed redelivery causes no second bounce.
+    /// Like [`Self::for_recipient`], for a recipient with this last answer. A failed redelivery causes no second bounce.
     pub(crate) fn after(
         envelope: &Envelope,
         answer: &proto::Answer,
@@ -288,7 +288,7 @@ impl Silence {
         match answer.before() {
             proto::State::Delivered => Some(Self::DeliveredBefore),
             proto::State::Bounced => None,
-            _ => Self::of(envelope, answer.recipient, cause, answer.spam, level),
+            _ => Self::for_recipient(envelope, answer.recipient, cause, answer.spam, level),
         }
     }
 

@@ -10,7 +10,7 @@ pub use holdfast_proto::ledger::Remark;
 pub const REMARKS_MAX: usize = 100;
 
 /// The limit for each text of a remark.
-pub const REMARK_OCTETS_MAX: usize = 1_000;
+pub const REMARK_BYTES_MAX: usize = 1_000;
 
 pub struct Readiness {
     pub checked_at: Option<Timestamp>,
@@ -31,7 +31,7 @@ pub(crate) fn record(tx: &mut Tx<'_>, remarks: &[Remark]) -> Result<Reply, KvErr
     let mut texts = remarks
         .iter()
         .flat_map(|it| [&it.subject, &it.of, &it.found, &it.fix]);
-    if remarks.len() > REMARKS_MAX || texts.any(|it| it.len() > REMARK_OCTETS_MAX) {
+    if remarks.len() > REMARKS_MAX || texts.any(|it| it.len() > REMARK_BYTES_MAX) {
         return refuse(Refusal::Malformed);
     }
     let mut row: ReadinessRow = row::get(tx.kv, tables::READINESS)?.unwrap_or_default();

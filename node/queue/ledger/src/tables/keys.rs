@@ -90,7 +90,7 @@ keys! {
     finished_of: FINISHED_OF,
 }
 
-/// Fingerprints with the same first octets share one row.
+/// Fingerprints with the same first bytes share one row.
 pub(crate) fn fingerprint(fingerprint: &[u8; 16]) -> Vec<u8> {
     [FINGERPRINTS, &fingerprint[..2]].concat()
 }

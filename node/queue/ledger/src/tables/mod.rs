@@ -93,7 +93,7 @@
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |
 //! |      |                  | domain 00            | `SentRow`           | RemoveDomain |
-//! | 44   | fingerprints     | two octets of one    | `FingerprintRow`    | newer messages take its place   |
+//! | 44   | fingerprints     | two bytes of one    | `FingerprintRow`    | newer messages take its place   |
 //! | 42   | receive sessions | domain 00            | `ReceiveSessionRow` | EndReceiveSession, RemoveDomain, or another session |
 //! | 5d   | subdomain counts | domain 00            | `CountsRow`         | its hosts have no mail any more |
 //! | 60   | drills           | drill id             | `DrillRow`          | enough newer ones exist |

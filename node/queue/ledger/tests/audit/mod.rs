@@ -118,7 +118,7 @@ pub(crate) fn audit(kv: &dyn KvRead) {
             Ok(listed),
             "the recipients of {domain} are counted exactly"
         );
-        let month = Month::of(query::now(kv).unwrap());
+        let month = Month::containing(query::now(kv).unwrap());
         let usage = query::usage(kv, domain, month).unwrap();
         let peak = usage.last().map_or(0, |usage| usage.peak_bytes);
         let is_counted = query::usage_since(kv).unwrap().is_some();

@@ -130,7 +130,7 @@ fn the_largest_list_takes_effect_in_one_command_and_a_larger_one_not_at_all() {
     world.enter(reading(false));
     let is_wanted = |inbox: &Inbox, _| inbox.name.ends_with('9');
     let page = query::people_page(&world.kv, &domain(HOME), at, is_wanted, 998, 1).unwrap();
-    assert_eq!(page.counts.of(LinkState::NoPrivateAddress), 10_000);
+    assert_eq!(page.counts.in_state(LinkState::NoPrivateAddress), 10_000);
     assert_eq!((page.matching, page.rows.len()), (1_000, 1));
     assert_eq!(page.rows[0].0.name, "p09989");
 }

@@ -237,10 +237,10 @@ impl World<Acceptance> {
 
     fn compare_usage(&self) {
         let months = [
-            Month::of(Timestamp(START)),
-            Month::of(Timestamp(START)).next(),
+            Month::containing(Timestamp(START)),
+            Month::containing(Timestamp(START)).next(),
         ];
-        let now = Month::of(query::now(&self.kv).unwrap());
+        let now = Month::containing(query::now(&self.kv).unwrap());
         for domain in DOMAINS.map(domain) {
             let usages: Vec<Usage> = months
                 .iter()

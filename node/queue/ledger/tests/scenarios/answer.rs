@@ -91,7 +91,7 @@ impl Stage {
             ["bounds", name] => {
                 let name = domain(name);
                 let now = query::now(kv).unwrap();
-                let reached = Allowance::of(kv, &name)
+                let reached = Allowance::read(kv, &name)
                     .unwrap()
                     .reached(&query::policy(kv, &name).unwrap(), now);
                 let stored = allowance::stored(kv, &name).unwrap();

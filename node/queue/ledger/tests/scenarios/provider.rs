@@ -236,7 +236,7 @@ impl Stage {
                     .collect()
             }
             ["own-usage", name] => {
-                let usage = query::own_usage(kv, &domain(name), Month::of(self.clock));
+                let usage = query::own_usage(kv, &domain(name), Month::containing(self.clock));
                 usage.unwrap().iter().map(usage_line).collect()
             }
             _ => return None,

@@ -20,7 +20,7 @@ pub enum Deferral {
 impl Deferral {
     /// Reads a recorded answer. A text without a reply code describes a failed connection.
     #[must_use]
-    pub fn of(reply: &str) -> Self {
+    pub fn classify(reply: &str) -> Self {
         let Some((code, text)) = split(reply) else {
             return Self::Server;
         };

@@ -93,16 +93,16 @@ const OF_ACCESS: &[&str] = &[
 /// Whether a recorded answer certainly says that the recipient's mailbox does not exist. Then every node would get it.
 #[must_use]
 pub fn names_unknown_mailbox(reply: &str) -> bool {
-    MailboxState::of(reply) == Some(MailboxState::Unknown)
+    MailboxState::from_reply(reply) == Some(MailboxState::Unknown)
 }
 
 impl MailboxState {
     /// Reads a recorded answer, which begins with its code. `None`: another sender, another node or a later message may
     /// get another answer.
     #[must_use]
-    pub fn of(reply: &str) -> Option<Self> {
+    pub fn from_reply(reply: &str) -> Option<Self> {
         let (code, text) = split(reply)?;
-        if Subject::of(Stage::Recipient, code, text) != Subject::Mailbox {
+        if Subject::classify(Stage::Recipient, code, text) != Subject::Mailbox {
             return None;
         }
         let status = Status::leading(text.trim_start()).map(|it| (it.subject, it.detail));
@@ -188,7 +188,7 @@ mod tests {
             ("554 5.7.1 Relay access denied", None),
             ("the connection was lost", None),
         ] {
-            assert_eq!(MailboxState::of(reply), state, "{reply}");
+            assert_eq!(MailboxState::from_reply(reply), state, "{reply}");
             assert_eq!(names_unknown_mailbox(reply), state == Some(Unknown));
         }
     }

@@ -99,7 +99,7 @@ impl From<Stage> for Context {
 impl Subject {
     /// The subject of an answer. `text` is what follows the reply code.
     #[must_use]
-    pub fn of(context: impl Into<Context>, code: u16, text: &str) -> Self {
+    pub fn classify(context: impl Into<Context>, code: u16, text: &str) -> Self {
         let Context { stage, has_login } = context.into();
         let words = words(text);
         if has_any(&words, UNKNOWN_DOMAIN) {
@@ -126,7 +126,7 @@ impl Subject {
     pub fn of_recorded(reply: &str, has_login: bool) -> Option<Self> {
         let (code, text) = split(reply)?;
         let stage = Stage::Unknown;
-        Some(Self::of(Context { stage, has_login }, code, text))
+        Some(Self::classify(Context { stage, has_login }, code, text))
     }
 
     /// Whether a `5xx` with this subject can be a reason to bounce. With any other subject, the mail stays queued.
@@ -360,7 +360,8 @@ mod tests {
             };
             let (code, text) = reply.split_once(' ').unwrap_or((reply, ""));
             let has_login = login.is_some();
-            let found = Subject::of(Context { stage, has_login }, code.parse().unwrap(), text);
+            let found =
+                Subject::classify(Context { stage, has_login }, code.parse().unwrap(), text);
             let spam = about.strip_suffix(",spam");
             if (found, is_spam(reply)) != (named(spam.unwrap_or(about)), spam.is_some()) {
                 wrong.push(format!("{found:?}, spam {}: {line}", is_spam(reply)));
@@ -372,7 +373,7 @@ mod tests {
     #[test]
     fn an_address_in_the_answer_has_no_say() {
         let text = "<spf-rate-limit@blocklist.example>: User unknown in local recipient table";
-        assert_eq!(Subject::of(Stage::Recipient, 550, text), Mailbox);
+        assert_eq!(Subject::classify(Stage::Recipient, 550, text), Mailbox);
     }
 
     #[test]
@@ -391,7 +392,7 @@ mod tests {
     #[test]
     fn a_phrase_may_go_over_the_end_of_a_line() {
         let text = "5.7.1 Our system has detected an unusual 5.7.1 rate of unsolicited mail";
-        assert_eq!(Subject::of(Stage::Content, 421, text), Rate);
+        assert_eq!(Subject::classify(Stage::Content, 421, text), Rate);
     }
 
     #[test]

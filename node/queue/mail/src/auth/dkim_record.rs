@@ -5,7 +5,7 @@ use crate::checkup::TxtRecord;
 
 /// What the DNS has at the name of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum PublishedKey {
     Key,
     Nothing,
     /// The record has another key, or is invalid.
@@ -25,12 +25,12 @@ pub fn record(domain: &Domain, selector: &str, public_key: &str) -> TxtRecord {
 
 /// Checks whether `texts`, the TXT records of the selector, publish this key.
 #[must_use]
-pub fn find(texts: &[String], public_key: &str) -> Found {
+pub fn find(texts: &[String], public_key: &str) -> PublishedKey {
     match texts {
-        [] => Found::Nothing,
-        [text] if publishes(text, public_key) => Found::Key,
-        [_] => Found::Other,
-        _ => Found::Several,
+        [] => PublishedKey::Nothing,
+        [text] if publishes(text, public_key) => PublishedKey::Key,
+        [_] => PublishedKey::Other,
+        _ => PublishedKey::Several,
     }
 }
 
@@ -66,18 +66,21 @@ mod tests {
         let ours = record(&Domain::parse("example.org").unwrap(), "s", "QUJD+w==");
         assert_eq!(ours.name, "s._domainkey.example.org");
         for (texts, found) in [
-            (&[&ours.text[..]][..], Found::Key),
-            (&["p = QUJD +w==; h=sha1:sha256; t=s; n=note;"], Found::Key),
-            (&[], Found::Nothing),
-            (&[&ours.text[..], "v=spf1 -all"], Found::Several),
-            (&["v=DKIM1; k=rsa; p=QUJD"], Found::Other),
-            (&["v=DKIM1; p=qujd+w=="], Found::Other),
-            (&["v=DKIM1; p="], Found::Other),
-            (&["v=DKIM1"], Found::Other),
-            (&["v=DKIM1; t=y; p=QUJD+w=="], Found::Other),
-            (&["v=DKIM1; k=ed25519; p=QUJD+w=="], Found::Other),
-            (&["\"v=DKIM1; p=QUJD+w=="], Found::Other),
-            (&["v=DKIM1; p=QUJD\" \"+w=="], Found::Other),
+            (&[&ours.text[..]][..], PublishedKey::Key),
+            (
+                &["p = QUJD +w==; h=sha1:sha256; t=s; n=note;"],
+                PublishedKey::Key,
+            ),
+            (&[], PublishedKey::Nothing),
+            (&[&ours.text[..], "v=spf1 -all"], PublishedKey::Several),
+            (&["v=DKIM1; k=rsa; p=QUJD"], PublishedKey::Other),
+            (&["v=DKIM1; p=qujd+w=="], PublishedKey::Other),
+            (&["v=DKIM1; p="], PublishedKey::Other),
+            (&["v=DKIM1"], PublishedKey::Other),
+            (&["v=DKIM1; t=y; p=QUJD+w=="], PublishedKey::Other),
+            (&["v=DKIM1; k=ed25519; p=QUJD+w=="], PublishedKey::Other),
+            (&["\"v=DKIM1; p=QUJD+w=="], PublishedKey::Other),
+            (&["v=DKIM1; p=QUJD\" \"+w=="], PublishedKey::Other),
         ] {
             let texts: Vec<String> = texts.iter().map(ToString::to_string).collect();
             assert_eq!(find(&texts, "QUJD+w=="), found, "{texts:?}");

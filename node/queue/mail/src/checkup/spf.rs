@@ -3,12 +3,12 @@
 use std::fmt;
 use std::net::IpAddr;
 
-/// The longest string in a TXT record, octets (RFC 1035 section 3.3). Several strings of one record are read as one,
+/// The longest string in a TXT record, bytes (RFC 1035 section 3.3). Several strings of one record are read as one,
 /// without spaces between them (RFC 7208 section 3.3).
-const STRING_OCTETS_MAX: usize = 255;
+const STRING_BYTES_MAX: usize = 255;
 
-/// The longest text of one record, octets. With more, an answer may not fit into a UDP packet (RFC 7208 section 3.4).
-const TEXT_OCTETS_MAX: usize = 450;
+/// The longest text of one record, bytes. With more, an answer may not fit into a UDP packet (RFC 7208 section 3.4).
+const TEXT_BYTES_MAX: usize = 450;
 
 const BEGIN: &str = "v=spf1";
 const END: &str = " -all";
@@ -26,7 +26,7 @@ impl fmt::Display for TxtRecord {
         write!(f, "{}. TXT", self.name)?;
         let mut rest = self.text.as_str();
         while !rest.is_empty() {
-            let end = rest.floor_char_boundary(STRING_OCTETS_MAX);
+            let end = rest.floor_char_boundary(STRING_BYTES_MAX);
             write!(f, " \"{}\"", &rest[..end])?;
             rest = &rest[end..];
         }
@@ -43,7 +43,7 @@ pub fn spf_records(name: &str, addresses: &[IpAddr]) -> Vec<TxtRecord> {
         let family = if address.is_ipv4() { "ip4" } else { "ip6" };
         let term = format!(" {family}:{address}");
         match texts.last_mut() {
-            Some(text) if text.len() + term.len() + END.len() <= TEXT_OCTETS_MAX => {
+            Some(text) if text.len() + term.len() + END.len() <= TEXT_BYTES_MAX => {
                 text.push_str(&term);
             }
             _ => texts.push(format!("{BEGIN}{term}")),
@@ -96,7 +96,7 @@ mod tests {
         let line = records[0].to_string();
         let strings: Vec<&str> = line.split('"').skip(1).step_by(2).collect();
         assert_eq!(strings.len(), 2, "{line}");
-        assert!(strings.iter().all(|it| it.len() <= STRING_OCTETS_MAX));
+        assert!(strings.iter().all(|it| it.len() <= STRING_BYTES_MAX));
         assert_eq!(strings.concat(), records[0].text);
 
         let records = spf_records(NAME, &addresses(20));
@@ -105,7 +105,7 @@ mod tests {
             "v=spf1 include:1.nodes.ours.example include:2.nodes.ours.example -all"
         );
         assert_eq!(records.len(), 3);
-        assert!(records.iter().all(|it| it.text.len() <= TEXT_OCTETS_MAX));
+        assert!(records.iter().all(|it| it.text.len() <= TEXT_BYTES_MAX));
         let named = records.iter().map(|it| it.text.matches(" ip").count());
         assert_eq!(named.sum::<usize>(), 40);
     }

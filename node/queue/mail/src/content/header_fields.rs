@@ -1,11 +1,11 @@
 //! Finds, removes and folds header fields in the raw bytes of a message.
 
-/// The longest field that may be decoded, octets. The parser needs quadratic time for encoded words (RFC 2047) that
+/// The longest field that may be decoded, bytes. The parser needs quadratic time for encoded words (RFC 2047) that
 /// begin and never end.
-pub const DECODED_OCTETS_MAX: usize = 4 << 10;
+pub const DECODED_BYTES_MAX: usize = 4 << 10;
 
 /// RFC 5322 section 2.1.1.
-const LINE_OCTETS_MAX: usize = 998;
+const LINE_BYTES_MAX: usize = 998;
 
 /// The fields with this name in the header section of `content`. Blanks in a name do not count, as for lenient parsers.
 pub fn named<'a>(mut content: &'a [u8], name: &'a str) -> impl Iterator<Item = &'a [u8]> {
@@ -83,15 +83,15 @@ pub fn folded(mut content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Folds one line, but never within its first `kept` octets, and never into a line of only white space.
+/// Folds one line, but never within its first `kept` bytes, and never into a line of only white space.
 fn fold_line(line: &[u8], kept: usize, out: &mut Vec<u8>) {
     let is_blank = |at: usize| matches!(line[at], b' ' | b'\t');
     let end = line.trim_ascii_end().len();
     let mut from = 0;
-    // One octet is for a blank that begins the line.
-    while end - from > LINE_OCTETS_MAX - usize::from(from > 0) {
+    // One byte is for a blank that begins the line.
+    while end - from > LINE_BYTES_MAX - usize::from(from > 0) {
         let word = (from..end).find(|at| !is_blank(*at)).unwrap_or(end);
-        let (first, last) = (kept.max(word + 1), from + LINE_OCTETS_MAX - 1);
+        let (first, last) = (kept.max(word + 1), from + LINE_BYTES_MAX - 1);
         let candidates = || (first..=last).rev();
         let fold_at = candidates().find(|at| is_blank(*at));
         let fold_at =
@@ -145,7 +145,7 @@ mod tests {
             assert!(
                 header
                     .lines()
-                    .all(|it| it.len() <= LINE_OCTETS_MAX && !it.trim().is_empty())
+                    .all(|it| it.len() <= LINE_BYTES_MAX && !it.trim().is_empty())
             );
             assert!(header.contains(at_fold), "{at_fold:?}");
             let long = header.strip_suffix("\r\nTo: a@b.example\r\n").unwrap();

@@ -1,12 +1,12 @@
 //! Quoted-printable (RFC 2045 section 6.7), written piece by piece.
 
-/// Octets of a line, its soft line break included.
-pub const LINE_OCTETS_MAX: usize = 76;
+/// Bytes of a line, its soft line break included.
+pub const LINE_BYTES_MAX: usize = 76;
 
 /// Writes the lines of a text. A line may come in several pieces.
 #[derive(Debug, Default)]
 pub struct Quoted {
-    /// Octets in the current line.
+    /// Bytes in the current line.
     column: usize,
 }
 
@@ -22,7 +22,7 @@ impl Quoted {
                 _ => byte.is_ascii_graphic(),
             };
             let width = |is_plain| if is_plain { 1 } else { 3 };
-            if self.column + width(is_plain) >= LINE_OCTETS_MAX {
+            if self.column + width(is_plain) >= LINE_BYTES_MAX {
                 out.extend_from_slice(b"=\r\n");
                 self.column = 0;
                 // A line that begins with `--` could be the boundary of a multipart.
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_soft_line_break_makes_no_boundary() {
-        for before in 0..2 * LINE_OCTETS_MAX {
+        for before in 0..2 * LINE_BYTES_MAX {
             let mut quoted = Quoted::default();
             let mut out = Vec::new();
             quoted.text(format!("x{}--b", "x".repeat(before)).as_bytes(), &mut out);
@@ -70,7 +70,7 @@ mod tests {
         quoted.text(b"X=", &mut out);
         quoted.line_end(&mut out);
         let text = String::from_utf8(out).unwrap();
-        assert!(text.lines().all(|line| line.len() <= LINE_OCTETS_MAX));
+        assert!(text.lines().all(|line| line.len() <= LINE_BYTES_MAX));
         assert!(text.ends_with("=20\r\nX=3D\r\n"), "{text}");
     }
 }

@@ -9,7 +9,7 @@ const NAME: &str = "X-Spam-Status";
 
 /// Tests that are named, and the longest name: all of them fit one line (RFC 5322 section 2.1.1).
 const TESTS_MAX: usize = 10;
-const TEST_OCTETS_MAX: usize = 80;
+const TEST_BYTES_MAX: usize = 80;
 
 /// A larger score would only make the line longer.
 const SCORE_MAX: f64 = 9999.0;
@@ -46,7 +46,7 @@ impl fmt::Display for SpamStatus {
 /// Whether a test's name, which comes from a filter's configuration, is safe to put into the field.
 fn is_name(text: &&str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b',';
-    (1..=TEST_OCTETS_MAX).contains(&text.len()) && text.bytes().all(is_plain)
+    (1..=TEST_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_plain)
 }
 
 /// The field with a value on one line. The tests get a line of their own.
@@ -117,11 +117,11 @@ mod tests {
         let status = SpamStatus {
             is_spam: true,
             score: Some(f64::MIN),
-            tests: vec!["x".repeat(TEST_OCTETS_MAX); 1000],
+            tests: vec!["x".repeat(TEST_BYTES_MAX); 1000],
         };
         let field = field(&status.to_string());
         assert!(field.lines().all(|line| line.len() <= 998), "{field}");
-        assert_eq!(field.matches('x').count(), TESTS_MAX * TEST_OCTETS_MAX);
+        assert_eq!(field.matches('x').count(), TESTS_MAX * TEST_BYTES_MAX);
     }
 
     #[test]

@@ -13,7 +13,7 @@ pub struct Summary {
 
 impl Summary {
     /// A longer text is cut.
-    pub const FIELD_OCTETS_MAX: usize = 255;
+    pub const FIELD_BYTES_MAX: usize = 255;
 
     #[must_use]
     pub fn texts(&self) -> [&str; 4] {

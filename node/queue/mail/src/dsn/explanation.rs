@@ -7,8 +7,8 @@ use crate::readable::span_in_words;
 /// Recipients that are named one by one. The second part has all of them.
 const NAMED_MAX: usize = 50;
 
-/// Octets of a line of prose.
-const PROSE_OCTETS_MAX: usize = 72;
+/// Bytes of a line of prose.
+const PROSE_BYTES_MAX: usize = 72;
 
 pub(super) fn write(report: &Report<'_>, out: &mut String) {
     let mut text = String::new();
@@ -182,7 +182,7 @@ pub(super) fn wrapped(text: &str, line_break: &str) -> String {
     let mut out = String::new();
     let mut column = 0;
     for word in words(text) {
-        if column > 0 && column + 1 + word.len() > PROSE_OCTETS_MAX {
+        if column > 0 && column + 1 + word.len() > PROSE_BYTES_MAX {
             out.push_str(line_break);
             column = 0;
         }

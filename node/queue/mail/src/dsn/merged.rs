@@ -7,11 +7,11 @@ use super::explanation::{closing, part, prose, wrapped};
 use super::{Kind, Reported, Why, Written, common_fields, is_smtp_reply};
 use crate::{Address, BodyType, MessageId, Timestamp};
 
-/// Octets of the list, divided equally among the messages. Recipients that do not fit are only counted.
-pub const LIST_OCTETS_MAX: usize = 512 << 10;
+/// Bytes of the list, divided equally among the messages. Recipients that do not fit are only counted.
+pub const LIST_BYTES_MAX: usize = 512 << 10;
 
-/// Octets that are quoted of a subject, a Message-ID or an answer.
-const QUOTE_OCTETS_MAX: usize = 250;
+/// Bytes that are quoted of a subject, a Message-ID or an answer.
+const QUOTE_BYTES_MAX: usize = 250;
 
 const INDENTED: &str = "\r\n        ";
 
@@ -65,7 +65,7 @@ pub fn write(merged: &Merged<'_>) -> Written {
     );
     prose(&opening, &mut text);
     for (number, message) in (1..).zip(merged.messages) {
-        text.push_str(&entry(number, message, LIST_OCTETS_MAX / count));
+        text.push_str(&entry(number, message, LIST_BYTES_MAX / count));
     }
     closing(end, merged.reporting, &mut text);
     let mut head = common_fields(merged.reporting, merged.to, &subject, merged.id, merged.at);
@@ -83,7 +83,7 @@ pub fn write(merged: &Merged<'_>) -> Written {
     }
 }
 
-/// One message, with as many recipients as fit into `share` octets, and at least one.
+/// One message, with as many recipients as fit into `share` bytes, and at least one.
 fn entry(number: usize, message: &Original<'_>, share: usize) -> String {
     let received = message.received_at.rfc5322();
     let mut out = format!("{number}. Received {received}\r\n");
@@ -148,7 +148,7 @@ fn line(text: &str) -> String {
 
 /// Cuts a text that a sender or another server has written.
 fn quoted(text: &str) -> String {
-    let (beginning, rest) = text.split_at(text.floor_char_boundary(QUOTE_OCTETS_MAX));
+    let (beginning, rest) = text.split_at(text.floor_char_boundary(QUOTE_BYTES_MAX));
     let more = if rest.is_empty() { "" } else { "..." };
     format!("{beginning}{more}")
 }

@@ -18,22 +18,22 @@ use crate::{
     Address, BodyType, Envelope, MessageId, Proof, Recipient, Ret, ReversePath, Status, Timestamp,
 };
 
-/// Octets of a header section that are returned. Real header sections are shorter; the rest of a longer one is left
+/// Bytes of a header section that are returned. Real header sections are shorter; the rest of a longer one is left
 /// out.
-pub const HEADER_OCTETS_MAX: usize = 64 << 10;
+pub const HEADER_BYTES_MAX: usize = 64 << 10;
 
-/// Octets of a message that is returned whole to a sender who asked for it with `RET=FULL`. Of a larger one only
+/// Bytes of a message that is returned whole to a sender who asked for it with `RET=FULL`. Of a larger one only
 /// the header section is returned, because the transfer costs more than it tells.
-pub const FULL_OCTETS_MAX: u64 = 1 << 20;
+pub const FULL_BYTES_MAX: u64 = 1 << 20;
 
-/// Octets of one line in the second part. Longer fields are folded at a space.
-const LINE_OCTETS_MAX: usize = 76;
+/// Bytes of one line in the second part. Longer fields are folded at a space.
+const LINE_BYTES_MAX: usize = 76;
 
-/// Octets of any line (RFC 5322 section 2.1.1).
-const ANY_LINE_OCTETS_MAX: usize = 998;
+/// Bytes of any line (RFC 5322 section 2.1.1).
+const ANY_LINE_BYTES_MAX: usize = 998;
 
-/// Octets of a word in text. The rest of the line has room for the text before the word.
-const WORD_OCTETS_MAX: usize = 900;
+/// Bytes of a word in text. The rest of the line has room for the text before the word.
+const WORD_BYTES_MAX: usize = 900;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
@@ -88,7 +88,7 @@ pub struct Report<'a> {
 /// What the notification returns of the original.
 #[derive(Clone, Copy, Debug)]
 pub enum Returned<'a> {
-    /// The header section, up to [`HEADER_OCTETS_MAX`].
+    /// The header section, up to [`HEADER_BYTES_MAX`].
     Header(&'a [u8]),
     /// The whole message, between `head` and `tail`.
     Whole { is_ascii: bool },
@@ -131,7 +131,7 @@ pub fn returns_whole(kind: Kind, original: &Envelope) -> bool {
     kind == Kind::Failed
         && original.ret == Some(Ret::Full)
         && original.proof() == Proof::Proven
-        && original.body.len <= FULL_OCTETS_MAX
+        && original.body.len <= FULL_BYTES_MAX
         // A header section that is not ASCII can be encoded on its own, a whole message cannot. Nothing guarantees
         // that the servers of an ASCII return address support SMTPUTF8.
         && (!original.smtputf8 || !original.reverse_path.as_str().is_ascii())
@@ -307,7 +307,7 @@ fn field(out: &mut String, name: &str, value: &str, global: bool) {
         .collect();
     let mut line = format!("{name}:");
     for word in words(&sendable) {
-        if line.len() + 1 + word.len() > LINE_OCTETS_MAX && line.len() > name.len() + 1 {
+        if line.len() + 1 + word.len() > LINE_BYTES_MAX && line.len() > name.len() + 1 {
             out.push_str(&line);
             out.push_str("\r\n");
             line.clear();
@@ -324,7 +324,7 @@ fn field(out: &mut String, name: &str, value: &str, global: bool) {
 fn exact(out: &mut String, name: &str, value: &str, global: bool) {
     let sendable = |c: char| !c.is_control() && (c.is_ascii() || global);
     let line = format!("{name}: {value}");
-    if line.len() <= ANY_LINE_OCTETS_MAX && value.chars().all(sendable) {
+    if line.len() <= ANY_LINE_BYTES_MAX && value.chars().all(sendable) {
         out.push_str(&line);
         out.push_str("\r\n");
     }
@@ -335,7 +335,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c == ' ' || c.is_control())
         .flat_map(|mut rest| {
             std::iter::from_fn(move || {
-                let (word, behind) = rest.split_at(rest.floor_char_boundary(WORD_OCTETS_MAX));
+                let (word, behind) = rest.split_at(rest.floor_char_boundary(WORD_BYTES_MAX));
                 rest = behind;
                 Some(word).filter(|word| !word.is_empty())
             })

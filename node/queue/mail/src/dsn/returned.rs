@@ -1,11 +1,11 @@
 //! The third MIME part of a notification: the original message, or its header section.
 
-use super::{ANY_LINE_OCTETS_MAX, HEADER_OCTETS_MAX, Returned};
+use super::{ANY_LINE_BYTES_MAX, HEADER_BYTES_MAX, Returned};
 use crate::Envelope;
 use crate::content::quoted_printable::Quoted;
 
 /// Writes the part. For a message that is returned whole, writes what comes before it. Returns whether the part has
-/// octets above 127.
+/// bytes above 127.
 pub(super) fn write(
     original: &Envelope,
     returned: Returned<'_>,
@@ -55,19 +55,19 @@ pub(super) fn write(
     }
 }
 
-/// Whether the lines can be sent without an encoding (RFC 2045 sections 2.7 and 2.8): 998 octets at most, and CR
+/// Whether the lines can be sent without an encoding (RFC 2045 sections 2.7 and 2.8): 998 bytes at most, and CR
 /// and LF only together.
 fn has_valid_lines(text: &[u8]) -> bool {
     text.split_inclusive(|byte| *byte == b'\n').all(|line| {
         line.strip_suffix(b"\r\n").is_some_and(|line| {
-            line.len() <= ANY_LINE_OCTETS_MAX && !line.iter().any(|byte| matches!(byte, b'\r' | 0))
+            line.len() <= ANY_LINE_BYTES_MAX && !line.iter().any(|byte| matches!(byte, b'\r' | 0))
         })
     })
 }
 
 /// All complete lines before the first empty line.
 fn section(message: &[u8]) -> &[u8] {
-    let message = &message[..message.len().min(HEADER_OCTETS_MAX)];
+    let message = &message[..message.len().min(HEADER_BYTES_MAX)];
     let mut end = 0;
     for line in message.split_inclusive(|byte| *byte == b'\n') {
         if line == b"\r\n" || line == b"\n" || !line.ends_with(b"\n") {

@@ -2,22 +2,22 @@
 
 use std::fmt::Write as _;
 
-/// Decodes xtext (RFC 3461 section 4): `+` and two hexadecimal digits stand for an octet. `None` if the text is not
+/// Decodes xtext (RFC 3461 section 4): `+` and two hexadecimal digits stand for a byte. `None` if the text is not
 /// valid, or has characters that no header field may contain.
 pub(super) fn decode(text: &str) -> Option<String> {
     let mut bytes = text.bytes();
     let mut out = String::new();
     while let Some(byte) = bytes.next() {
-        let octet = if byte == b'+' {
+        let decoded = if byte == b'+' {
             let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
             u8::try_from(digit(bytes.next())? * 16 + digit(bytes.next())?).ok()?
         } else {
             byte
         };
-        if !(0x20..0x7f).contains(&octet) {
+        if !(0x20..0x7f).contains(&decoded) {
             return None;
         }
-        out.push(char::from(octet));
+        out.push(char::from(decoded));
     }
     Some(out)
 }

@@ -31,7 +31,7 @@ const PHRASES: &[(&str, Unreached)] = &[
 
 impl Unreached {
     #[must_use]
-    pub fn of(stored: &str) -> Self {
+    pub fn from_text(stored: &str) -> Self {
         let text = stored.to_ascii_lowercase();
         let found = PHRASES.iter().find(|(phrase, _)| text.contains(*phrase));
         found.map_or(Self::Other, |(_, how)| *how)

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-/// Octets of a policy file: what RFC 8461 section 3.3 suggests as a limit.
-pub const POLICY_OCTETS_MAX: usize = 64 * 1024;
+/// Bytes of a policy file: what RFC 8461 section 3.3 suggests as a limit.
+pub const POLICY_BYTES_MAX: usize = 64 * 1024;
 
 /// `mx` lines that are kept.
 const PATTERNS_MAX: usize = 100;

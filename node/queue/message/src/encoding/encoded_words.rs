@@ -6,34 +6,34 @@ use base64::prelude::BASE64_STANDARD;
 use super::{charset, transfer};
 use crate::line;
 
-/// With its frame and the name of a field, a word of so many octets fits a line of 76.
-const WORD_OCTETS_MAX: usize = 39;
+/// With its frame and the name of a field, a word of so many bytes fits a line of 76.
+const WORD_BYTES_MAX: usize = 39;
 
-/// Bounds the cost of look-ups of a charset's name. A valid name has 40 octets at most (RFC 2978 section 2.3).
-const LABEL_OCTETS_MAX: usize = 64;
+/// Bounds the cost of look-ups of a charset's name. A valid name has 40 bytes at most (RFC 2978 section 2.3).
+const LABEL_BYTES_MAX: usize = 64;
 
 /// Decodes the encoded words. Adjacent ones are decoded together, because senders split multi-byte characters.
 pub(crate) fn decode(mut text: &str) -> String {
     let mut decoded = String::with_capacity(text.len());
     let mut label = "";
-    let mut octets = Vec::new();
+    let mut bytes = Vec::new();
     while let Some(at) = text.find("=?") {
         let word = Word::at_start_of(&text[at + 2..]);
         let is_neighbour = word.is_some() && !label.is_empty() && text[..at].trim().is_empty();
         let continues = |word: &Word<'_>| {
             // Each word of ISO-2022-JP is whole, and two escapes in a row are an error.
-            word.label.eq_ignore_ascii_case(label) && !word.octets.starts_with(b"\x1b")
+            word.label.eq_ignore_ascii_case(label) && !word.bytes.starts_with(b"\x1b")
         };
         if !(is_neighbour && word.as_ref().is_some_and(continues)) {
-            decoded.push_str(&charset::decode(&octets, label));
-            octets.clear();
+            decoded.push_str(&charset::decode(&bytes, label));
+            bytes.clear();
         }
         if !is_neighbour {
             decoded.push_str(&text[..at]);
         }
         (label, text) = match word {
             Some(word) => {
-                octets.extend(word.octets);
+                bytes.extend(word.bytes);
                 (word.label, word.rest)
             }
             None => {
@@ -42,12 +42,12 @@ pub(crate) fn decode(mut text: &str) -> String {
             }
         };
     }
-    decoded + &*charset::decode(&octets, label) + text
+    decoded + &*charset::decode(&bytes, label) + text
 }
 
 struct Word<'a> {
     label: &'a str,
-    octets: Vec<u8>,
+    bytes: Vec<u8>,
     rest: &'a str,
 }
 
@@ -57,27 +57,23 @@ impl<'a> Word<'a> {
         let mut pieces = text.splitn(4, '?');
         let (label, method, data) = (pieces.next()?, pieces.next()?, pieces.next()?);
         let rest = pieces.next()?.strip_prefix('=')?;
-        let is_label = |it: &&str| (1..=LABEL_OCTETS_MAX).contains(&it.len());
+        let is_label = |it: &&str| (1..=LABEL_BYTES_MAX).contains(&it.len());
         let mut label = label.split('*').next().filter(is_label)?;
-        let octets;
+        let bytes;
         match method {
-            "b" | "B" => octets = transfer::base64(data.as_bytes()),
-            "q" | "Q" if data.is_ascii() => octets = unescaped(data),
-            "q" | "Q" => (octets, label) = (with_raw_letters(data, label).into_bytes(), "utf-8"),
+            "b" | "B" => bytes = transfer::base64(data.as_bytes()),
+            "q" | "Q" if data.is_ascii() => bytes = unescaped(data),
+            "q" | "Q" => (bytes, label) = (with_raw_letters(data, label).into_bytes(), "utf-8"),
             _ => return None,
         }
-        Some(Self {
-            label,
-            octets,
-            rest,
-        })
+        Some(Self { label, bytes, rest })
     }
 }
 
 fn unescaped(data: &str) -> Vec<u8> {
-    let mut octets = Vec::new();
-    transfer::unescape(data.replace('_', " ").as_bytes(), b'=', &mut octets);
-    octets
+    let mut bytes = Vec::new();
+    transfer::unescape(data.replace('_', " ").as_bytes(), b'=', &mut bytes);
+    bytes
 }
 
 /// Some programs leave raw 8-bit characters in a Q-encoded word. They were decoded with the field already.
@@ -95,7 +91,7 @@ fn with_raw_letters(data: &str, label: &str) -> String {
 pub fn encode(mut text: &str) -> Vec<String> {
     let mut words = Vec::new();
     while !text.is_empty() {
-        let piece = line::cut(text, WORD_OCTETS_MAX);
+        let piece = line::cut(text, WORD_BYTES_MAX);
         words.push(format!("=?utf-8?B?{}?=", BASE64_STANDARD.encode(piece)));
         text = &text[piece.len()..];
     }

@@ -28,23 +28,23 @@ impl<'a> Parameters<'a> {
         }
     }
 
-    pub(crate) fn octets(&self, name: &str) -> Option<Vec<u8>> {
-        self.with_charset(name).map(|(octets, _)| octets)
+    pub(crate) fn bytes(&self, name: &str) -> Option<Vec<u8>> {
+        self.with_charset(name).map(|(bytes, _)| bytes)
     }
 
     /// A parameter that is one word, in lower case. Empty if it is missing.
     pub(crate) fn word(&self, name: &str) -> String {
-        let octets = self.octets(name).unwrap_or_default();
-        let (word, _) = until(octets.trim_ascii(), |byte| b" \t(,".contains(&byte));
+        let bytes = self.bytes(name).unwrap_or_default();
+        let (word, _) = until(bytes.trim_ascii(), |byte| b" \t(,".contains(&byte));
         String::from_utf8_lossy(word).to_ascii_lowercase()
     }
 
     pub(crate) fn text(&self, name: &str, charset_of_message: &str) -> Option<String> {
-        let (octets, label) = self.with_charset(name)?;
+        let (bytes, label) = self.with_charset(name)?;
         let text = match label {
-            Some(label) => charset::decode(&octets, &label).into_owned(),
+            Some(label) => charset::decode(&bytes, &label).into_owned(),
             // RFC 2047 allows no encoded words in parameters, but Outlook and Gmail write them.
-            None => encoded_words::decode(&charset::decode_field(&octets, charset_of_message)),
+            None => encoded_words::decode(&charset::decode_field(&bytes, charset_of_message)),
         };
         Some(text).filter(|text| !text.trim().is_empty())
     }
@@ -77,21 +77,21 @@ impl<'a> Parameters<'a> {
 /// escaped, and its value.
 fn joined(mut sections: Vec<(u32, bool, &[u8])>) -> (Vec<u8>, Option<String>) {
     sections.sort_by_key(|(number, ..)| *number);
-    let mut octets = Vec::new();
+    let mut bytes = Vec::new();
     let mut label = None;
     for (_, is_escaped, mut value) in sections {
         if !is_escaped {
-            octets.extend(value);
+            bytes.extend(value);
             continue;
         }
         let pieces: Vec<&[u8]> = value.splitn(3, |byte| *byte == b'\'').collect();
-        if let ([charset, _language, rest], true) = (&pieces[..], octets.is_empty()) {
+        if let ([charset, _language, rest], true) = (&pieces[..], bytes.is_empty()) {
             label = Some(String::from_utf8_lossy(charset).into_owned());
             value = rest;
         }
-        transfer::unescape(value, b'%', &mut octets);
+        transfer::unescape(value, b'%', &mut bytes);
     }
-    (octets, label)
+    (bytes, label)
 }
 
 /// The value, and what follows it. Blanks belong to a value without quotes: senders write file names so.

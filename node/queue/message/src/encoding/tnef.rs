@@ -7,7 +7,7 @@ use encoding_rs::UTF_16LE;
 use holdfast_mail::Timestamp;
 
 use super::charset;
-use crate::message::{TEXT_OCTETS_MAX, message_name};
+use crate::message::{TEXT_BYTES_MAX, message_name};
 use crate::{Attachment, Draft, file_name, html};
 
 const SIGNATURE: [u8; 4] = 0x223e_9f78_u32.to_le_bytes();
@@ -45,7 +45,7 @@ const HTML: u16 = 0x1013;
 const BY_VALUE: usize = 1;
 
 /// An object begins with the GUID of its interface.
-const GUID_OCTETS: usize = 16;
+const GUID_BYTES: usize = 16;
 
 /// Windows counts time from the year 1601.
 const MILLISECONDS_BEFORE_1970: u64 = 11_644_473_600_000;
@@ -141,7 +141,7 @@ impl<'a> Packed<'a> {
                 .then(|| file(&self.name, media_type, self.content.to_vec()));
         };
         let message = object
-            .get(GUID_OCTETS..)
+            .get(GUID_BYTES..)
             .and_then(|it| embedded_message(it, &self.name));
         message.or_else(|| {
             let name = format!("Left out - {}.txt", file_name::safe(&self.name));
@@ -202,7 +202,7 @@ fn describe_message(draft: &mut Draft<'_>, list: &[u8], label: &str) {
             (BODY, TEXT | UNICODE) => draft.text = text(value, kind, label),
             (HTML, TEXT | UNICODE | BINARY) if draft.text.is_empty() => {
                 draft.text =
-                    html::as_text(&text(value, kind, &html::charset(value)), TEXT_OCTETS_MAX);
+                    html::as_text(&text(value, kind, &html::charset(value)), TEXT_BYTES_MAX);
             }
             _ => {}
         }
@@ -219,8 +219,8 @@ fn text(value: &[u8], kind: u16, label: &str) -> String {
 }
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, octets: usize) -> Option<&'a [u8]> {
-        self.0.split_off(..octets)
+    fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..bytes)
     }
 
     fn short(&mut self) -> Option<u16> {
@@ -233,18 +233,18 @@ impl<'a> Reader<'a> {
             .ok()
     }
 
-    /// Reads a length, and that many octets, which are padded to a multiple of four.
+    /// Reads a length, and that many bytes, which are padded to a multiple of four.
     fn counted(&mut self) -> Option<&'a [u8]> {
-        let octets = self.long()?;
-        self.take(octets.next_multiple_of(4))?.get(..octets)
+        let bytes = self.long()?;
+        self.take(bytes.next_multiple_of(4))?.get(..bytes)
     }
 
     fn attribute(&mut self) -> Option<(u16, &'a [u8])> {
         let _level = self.take(1)?;
         let id = self.short()?;
         let _kind = self.short()?;
-        let octets = self.long()?;
-        let value = self.take(octets)?;
+        let bytes = self.long()?;
+        let value = self.take(bytes)?;
         let _checksum = self.take(2);
         Some((id, value))
     }
@@ -276,7 +276,7 @@ impl<'a> Reader<'a> {
         let mut last = &[][..];
         for _ in 0..values {
             last = match fixed {
-                Some(octets) => self.take(octets)?,
+                Some(bytes) => self.take(bytes)?,
                 None => self.counted()?,
             };
         }
@@ -320,7 +320,7 @@ mod tests {
     }
 
     fn with_object(object: &[u8]) -> Vec<u8> {
-        let data = property(DATA, OBJECT, &[&[0; GUID_OCTETS][..], object].concat());
+        let data = property(DATA, OBJECT, &[&[0; GUID_BYTES][..], object].concat());
         stream(&[
             (NEXT_FILE, b""),
             (SHORT_NAME, b"Plan"),

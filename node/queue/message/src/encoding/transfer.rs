@@ -47,29 +47,29 @@ pub(crate) fn base64(encoded: &[u8]) -> Vec<u8> {
 }
 
 fn quoted_printable(encoded: &[u8]) -> Vec<u8> {
-    let mut octets = Vec::with_capacity(encoded.len());
+    let mut bytes = Vec::with_capacity(encoded.len());
     for line in encoded.split_inclusive(|byte| *byte == b'\n') {
         let text = line.trim_ascii_end();
-        unescape(text.strip_suffix(b"=").unwrap_or(text), b'=', &mut octets);
+        unescape(text.strip_suffix(b"=").unwrap_or(text), b'=', &mut bytes);
         if !text.ends_with(b"=") {
-            octets.extend(&line[without_line_end(line).len()..]);
+            bytes.extend(&line[without_line_end(line).len()..]);
         }
     }
-    octets
+    bytes
 }
 
-/// Appends the text, with an octet for each `mark` that two hexadecimal digits follow.
-pub(crate) fn unescape(mut text: &[u8], mark: u8, octets: &mut Vec<u8>) {
+/// Appends the text, with a byte for each `mark` that two hexadecimal digits follow.
+pub(crate) fn unescape(mut text: &[u8], mark: u8, bytes: &mut Vec<u8>) {
     while let Some(at) = memchr::memchr(mark, text) {
-        octets.extend(&text[..at]);
-        let octet = match text[at + 1..] {
+        bytes.extend(&text[..at]);
+        let byte = match text[at + 1..] {
             [high, low, ..] => quoted_printable_decode_char(high, low),
             _ => None,
         };
-        octets.push(octet.unwrap_or(mark));
-        text = &text[at + if octet.is_some() { 3 } else { 1 }..];
+        bytes.push(byte.unwrap_or(mark));
+        text = &text[at + if byte.is_some() { 3 } else { 1 }..];
     }
-    octets.extend(text);
+    bytes.extend(text);
 }
 
 /// `None`: the line `begin` is missing.
@@ -77,18 +77,18 @@ fn uuencode(encoded: &[u8]) -> Option<Vec<u8>> {
     let lines = encoded.split_inclusive(|byte| *byte == b'\n');
     let mut lines = lines.map(without_line_end);
     lines.find(|line| line.starts_with(b"begin "))?;
-    let mut octets = Vec::new();
+    let mut bytes = Vec::new();
     for line in lines.take_while(|line| line.trim_ascii_end() != b"end") {
         let digit = |at: usize| line.get(at).map_or(0, |it| it.wrapping_sub(b' ') & 63);
         // Trailing spaces can be lost in transit. Still, the output of a line is never longer than the line.
         let length = usize::from(digit(0)).min(line.len());
-        octets.extend((0..length).map(|nth| {
+        bytes.extend((0..length).map(|nth| {
             let at = 1 + nth / 3 * 4 + nth % 3;
             let shift = nth % 3 * 2;
             digit(at) << (2 + shift) | digit(at + 1) >> (4 - shift)
         }));
     }
-    Some(octets)
+    Some(bytes)
 }
 
 pub(crate) fn without_line_end(line: &[u8]) -> &[u8] {

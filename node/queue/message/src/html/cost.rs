@@ -17,13 +17,13 @@ use crate::line;
 /// Browsers nest no deeper either.
 const OPEN_MAX: usize = 512;
 const ELEMENTS_MAX: usize = 100_000;
-const ATTRIBUTE_OCTETS_MAX: usize = 4 << 20;
+const ATTRIBUTE_BYTES_MAX: usize = 4 << 20;
 /// The open elements, added up over all tags.
 const STEPS_MAX: usize = 4_000_000;
-/// What the serializer may have to search for each octet of the markup. A text of this length may be all `&`.
-const SEARCHES_PER_OCTET_MAX: usize = 8 << 10;
+/// What the serializer may have to search for each byte of the markup. A text of this length may be all `&`.
+const SEARCHES_PER_BYTE_MAX: usize = 8 << 10;
 /// The limits are checked after each piece.
-const PIECE_OCTETS: usize = 256;
+const PIECE_BYTES: usize = 256;
 
 pub(super) fn is_within_limits(mut markup: &str) -> bool {
     let totals = Rc::new(Totals::default());
@@ -31,9 +31,9 @@ pub(super) fn is_within_limits(mut markup: &str) -> bool {
     let counter = Counter(Rc::new(Element(context.clone(), totals.clone())));
     let mut parser = parse_fragment(counter, ParseOpts::default(), context, Vec::new(), false);
     let mut steps = 0;
-    let searched_max = markup.len() * SEARCHES_PER_OCTET_MAX;
+    let searched_max = markup.len() * SEARCHES_PER_BYTE_MAX;
     while !markup.is_empty() {
-        let piece = line::cut(markup, PIECE_OCTETS);
+        let piece = line::cut(markup, PIECE_BYTES);
         markup = &markup[piece.len()..];
         parser.process(piece.into());
         // Only the parser keeps elements alive, and each has a reference to the totals. So this counts the open
@@ -43,8 +43,8 @@ pub(super) fn is_within_limits(mut markup: &str) -> bool {
         if open > OPEN_MAX
             || steps > STEPS_MAX
             || totals.elements.get() > ELEMENTS_MAX
-            || totals.attribute_octets.get() > ATTRIBUTE_OCTETS_MAX
-            || totals.searched_octets() > searched_max
+            || totals.attribute_bytes.get() > ATTRIBUTE_BYTES_MAX
+            || totals.searched_bytes() > searched_max
         {
             return false;
         }
@@ -55,16 +55,16 @@ pub(super) fn is_within_limits(mut markup: &str) -> bool {
 #[derive(Default)]
 struct Totals {
     elements: Cell<usize>,
-    attribute_octets: Cell<usize>,
+    attribute_bytes: Cell<usize>,
     searched_in_attributes: Cell<usize>,
-    text_octets: Cell<usize>,
+    text_bytes: Cell<usize>,
     searches_in_text: Cell<usize>,
 }
 
 impl Totals {
     fn add_attribute(&self, attribute: &Attribute) {
         let value = &attribute.value;
-        self.attribute_octets
+        self.attribute_bytes
             .update(|sum| sum + attribute.name.local.len() + value.len());
         self.searched_in_attributes
             .update(|sum| sum + searches(value) * value.len());
@@ -72,18 +72,18 @@ impl Totals {
 
     fn add(&self, child: &NodeOrText<Handle>) {
         if let NodeOrText::AppendText(text) = child {
-            self.text_octets.update(|sum| sum + text.len());
+            self.text_bytes.update(|sum| sum + text.len());
             self.searches_in_text.update(|sum| sum + searches(text));
         }
     }
 
     /// An upper bound, which assumes that all text is in one node.
-    fn searched_octets(&self) -> usize {
-        self.searched_in_attributes.get() + self.searches_in_text.get() * self.text_octets.get()
+    fn searched_bytes(&self) -> usize {
+        self.searched_in_attributes.get() + self.searches_in_text.get() * self.text_bytes.get()
     }
 }
 
-/// The serializer stops at `&` and at the first octet of a no-break space. An escape in a style can become either.
+/// The serializer stops at `&` and at the first byte of a no-break space. An escape in a style can become either.
 fn searches(text: &str) -> usize {
     memchr::memchr3_iter(b'&', 0xc2, b'\\', text.as_bytes()).count()
 }

@@ -18,7 +18,7 @@ pub(crate) use pictures::{Pictures, format as picture_format};
 pub(crate) use text::as_text;
 
 /// How much of a document is searched for its charset. Browsers search as much.
-const CHARSET_WITHIN_OCTETS: usize = 1024;
+const CHARSET_WITHIN_BYTES: usize = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Html {
@@ -30,7 +30,7 @@ pub struct Html {
 
 /// The charset that a document names itself. Empty if it names none.
 pub(crate) fn charset(document: &[u8]) -> String {
-    let head = &document[..document.len().min(CHARSET_WITHIN_OCTETS)];
+    let head = &document[..document.len().min(CHARSET_WITHIN_BYTES)];
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     let rest = head.split_once("charset=").map_or("", |(_, rest)| rest);
     let label = rest.trim_start_matches(['"', '\'']).chars();

@@ -8,7 +8,7 @@ use super::{Html, Pictures, cost, css};
 use crate::Forward;
 
 /// Markup and style sheets, without comments and pictures.
-const MARKUP_OCTETS_MAX: usize = 2 << 20;
+const MARKUP_BYTES_MAX: usize = 2 << 20;
 
 /// A wider element does not fit a phone. The unit is CSS pixels.
 const PHONE_WIDTH: f32 = 320.0;
@@ -17,7 +17,7 @@ pub(crate) struct Page<'m> {
     /// The markup and the style sheets are not sanitized yet.
     markup: String,
     sheets: Vec<String>,
-    sheet_octets: usize,
+    sheet_bytes: usize,
     pictures: Pictures<'m>,
     has_remote_pictures: bool,
 }
@@ -28,7 +28,7 @@ impl<'m> Page<'m> {
         Self {
             markup: String::new(),
             sheets: Vec::new(),
-            sheet_octets: 0,
+            sheet_bytes: 0,
             pictures,
             has_remote_pictures: false,
         }
@@ -50,7 +50,7 @@ impl<'m> Page<'m> {
                     .markup
                     .extend(element(&name).into_iter().flat_map(|it| ["</", it, ">"])),
                 Token::StyleSheet(sheet) => {
-                    self.sheet_octets += size_of::<String>() + sheet.len();
+                    self.sheet_bytes += size_of::<String>() + sheet.len();
                     self.sheets.push(sheet.to_owned());
                 }
             }
@@ -91,7 +91,7 @@ impl<'m> Page<'m> {
     }
 
     fn fits(&self) -> Option<()> {
-        (self.markup.len() + self.sheet_octets <= MARKUP_OCTETS_MAX).then_some(())
+        (self.markup.len() + self.sheet_bytes <= MARKUP_BYTES_MAX).then_some(())
     }
 
     fn start(&mut self, tag: &Tag<'_>) {

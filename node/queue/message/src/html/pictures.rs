@@ -9,15 +9,15 @@ use crate::Attachment;
 use crate::encoding::transfer;
 use crate::part::Part;
 
-/// All pictures of a page, each as often as it is shown, octets. A picture that does not fit is an attachment.
-const PICTURES_OCTETS_MAX: usize = 8 << 20;
+/// All pictures of a page, each as often as it is shown, bytes. A picture that does not fit is an attachment.
+const PICTURES_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) struct Pictures<'m> {
     message: &'m [u8],
     parts: &'m [Part],
     /// The parts by their URLs. One that could not be shown is taken out, so that it is decoded once.
     known: HashMap<String, usize>,
-    octets_left: usize,
+    bytes_left: usize,
     pub(super) urls: Vec<String>,
     pub(super) shown: BTreeSet<usize>,
     /// `None`: the page is for a browser. Mail programs do not show `data:` URLs.
@@ -42,7 +42,7 @@ impl<'m> Pictures<'m> {
             message,
             parts,
             known,
-            octets_left: PICTURES_OCTETS_MAX,
+            bytes_left: PICTURES_BYTES_MAX,
             urls: Vec::new(),
             shown: BTreeSet::new(),
             attached: None,
@@ -74,8 +74,8 @@ impl<'m> Pictures<'m> {
         // limit too.
         let content = part.content(self.message);
         let place = self.add(&content)?;
-        self.octets_left = self
-            .octets_left
+        self.bytes_left = self
+            .bytes_left
             .saturating_sub(part.range.len().saturating_sub(2 * content.len()));
         self.known.insert(url, index);
         self.shown.insert(index);
@@ -84,7 +84,7 @@ impl<'m> Pictures<'m> {
 
     fn add(&mut self, picture: &[u8]) -> Option<usize> {
         let format = format(picture)?;
-        self.octets_left = self.octets_left.checked_sub(picture.len())?;
+        self.bytes_left = self.bytes_left.checked_sub(picture.len())?;
         let number = self.urls.len() + 1;
         self.urls.push(match &mut self.attached {
             None => format!(

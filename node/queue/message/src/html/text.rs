@@ -6,8 +6,8 @@ use super::tokens::{Tag, Token, Tokens, unescaped};
 /// Deeper quotations get no further mark.
 const QUOTE_DEPTH_MAX: usize = 10;
 
-/// Stops soon after `octets_max`.
-pub(crate) fn as_text(html: &str, octets_max: usize) -> String {
+/// Stops soon after `bytes_max`.
+pub(crate) fn as_text(html: &str, bytes_max: usize) -> String {
     let mut writer = Writer::default();
     for token in Tokens(html) {
         match token {
@@ -16,7 +16,7 @@ pub(crate) fn as_text(html: &str, octets_max: usize) -> String {
             Token::End(name) => writer.end(&name),
             Token::StyleSheet(_) => {}
         }
-        if writer.text.len() > octets_max {
+        if writer.text.len() > bytes_max {
             break;
         }
     }

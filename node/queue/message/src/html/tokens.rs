@@ -4,7 +4,7 @@ use mail_parser::decoders::html::add_html_token;
 
 /// Further attributes of a tag are dropped.
 const ATTRIBUTES_MAX: usize = 64;
-const ENTITY_OCTETS_MAX: usize = 34;
+const ENTITY_BYTES_MAX: usize = 34;
 
 /// Elements whose content is neither markup nor text to show.
 const RAW: [&str; 6] = ["style", "script", "title", "iframe", "noembed", "xml"];
@@ -141,7 +141,7 @@ pub(super) fn unescaped(mut text: &str) -> String {
         let name = text
             .bytes()
             .skip(1)
-            .take(ENTITY_OCTETS_MAX)
+            .take(ENTITY_BYTES_MAX)
             .take_while(is_of_name);
         let end = 1 + name.count();
         let length = if end > 1 && text[end..].starts_with(';') {

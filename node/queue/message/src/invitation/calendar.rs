@@ -13,12 +13,12 @@ pub(super) struct Component<'a> {
 }
 
 /// Joins folded lines. This precedes decoding, because a fold may be inside a character.
-pub(super) fn unfolded(octets: &[u8]) -> Vec<u8> {
-    let mut joined: Vec<u8> = Vec::with_capacity(octets.len());
-    for line in octets.split_inclusive(|octet| *octet == b'\n') {
+pub(super) fn unfolded(bytes: &[u8]) -> Vec<u8> {
+    let mut joined: Vec<u8> = Vec::with_capacity(bytes.len());
+    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
         if let [b' ' | b'\t', rest @ ..] = line {
             joined.pop();
-            joined.pop_if(|octet| *octet == b'\r');
+            joined.pop_if(|byte| *byte == b'\r');
             joined.extend_from_slice(rest);
         } else {
             joined.extend_from_slice(line);

@@ -15,8 +15,8 @@ use crate::{line, shown};
 use calendar::{Component, parameter};
 use values::{DAY, Length};
 
-const CALENDAR_OCTETS_MAX: usize = 512 << 10;
-const TEXT_OCTETS_MAX: usize = 500;
+const CALENDAR_BYTES_MAX: usize = 512 << 10;
+const TEXT_BYTES_MAX: usize = 500;
 const ANSWERS_MAX: usize = 10;
 
 /// Later times are not shown. This one is in the year 9000.
@@ -83,12 +83,12 @@ pub enum When {
 
 impl Invitation {
     /// `label` and `method` are from the part's Content-Type.
-    pub(crate) fn read(octets: &[u8], label: &str, method: &str) -> Option<Self> {
-        if octets.len() > CALENDAR_OCTETS_MAX {
+    pub(crate) fn read(bytes: &[u8], label: &str, method: &str) -> Option<Self> {
+        if bytes.len() > CALENDAR_BYTES_MAX {
             return None;
         }
         // The folds of UTF-16 show only after decoding.
-        let text = unfold(&charset::decode(&calendar::unfolded(octets), label));
+        let text = unfold(&charset::decode(&calendar::unfolded(bytes), label));
         let calendar = calendar::components(&text);
         let events = Vec::from_iter(calendar.iter().filter(|it| it.is("VEVENT")));
         // A series comes before its exceptions, in whichever order they are written.
@@ -165,7 +165,7 @@ fn attendance(attendee: &Property<'_>) -> Attendance {
 }
 
 fn short(text: &str) -> String {
-    shown(line::cut(text, TEXT_OCTETS_MAX))
+    shown(line::cut(text, TEXT_BYTES_MAX))
 }
 
 fn person(of: &Property<'_>) -> String {

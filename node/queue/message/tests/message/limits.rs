@@ -144,7 +144,7 @@ fn read_the_worst_messages(time_max: Duration) {
         let start = Instant::now();
         summary(message.as_bytes().chunks(1000));
         let read = Message::read(message.as_bytes()).unwrap();
-        let octets = read.html().map_or(0, |it| it.document.len());
+        let bytes = read.html().map_or(0, |it| it.document.len());
         drop((
             read.attachments(),
             answer(&read, Answer::ReplyAll),
@@ -152,7 +152,7 @@ fn read_the_worst_messages(time_max: Duration) {
         ));
         let time = start.elapsed();
         let beginning = &message[..60];
-        println!("{time:?} {octets} {beginning:?}");
-        assert!(time < time_max && octets < 8 << 20, "{beginning}");
+        println!("{time:?} {bytes} {beginning:?}");
+        assert!(time < time_max && bytes < 8 << 20, "{beginning}");
     }
 }

@@ -12,12 +12,12 @@ fn cases() -> Vec<(&'static str, Vec<u8>, &'static str)> {
         let (message, facts) = rest.split_once("--- reads\n").unwrap();
         let message = message.replace('\n', "\r\n");
         let mut pieces = message.split('{');
-        let mut octets = pieces.next().unwrap().as_bytes().to_vec();
+        let mut bytes = pieces.next().unwrap().as_bytes().to_vec();
         for piece in pieces {
-            octets.push(u8::from_str_radix(&piece[..2], 16).unwrap());
-            octets.extend(piece[3..].bytes());
+            bytes.push(u8::from_str_radix(&piece[..2], 16).unwrap());
+            bytes.extend(piece[3..].bytes());
         }
-        (name, octets, facts.trim_end())
+        (name, bytes, facts.trim_end())
     };
     include_str!("messages.txt")
         .split("\n=== ")
@@ -89,14 +89,14 @@ fn facts(message: &Message<'_>) -> String {
 
 #[test]
 fn each_message_reads_as_its_case_says() {
-    for (name, octets, expected) in cases() {
-        let with_line_feeds: Vec<u8> = octets.iter().copied().filter(|it| *it != b'\r').collect();
-        for octets in [octets, with_line_feeds] {
-            let message = Message::read(&octets).unwrap();
+    for (name, bytes, expected) in cases() {
+        let with_line_feeds: Vec<u8> = bytes.iter().copied().filter(|it| *it != b'\r').collect();
+        for bytes in [bytes, with_line_feeds] {
+            let message = Message::read(&bytes).unwrap();
             let has_attachments = !message.attachments().is_empty();
             assert_eq!(facts(&message), expected, "{name}");
             assert_eq!(
-                summary([&octets[..]]).has_attachments,
+                summary([&bytes[..]]).has_attachments,
                 has_attachments,
                 "{name}"
             );
@@ -106,7 +106,7 @@ fn each_message_reads_as_its_case_says() {
 
 #[test]
 fn changed_messages_read_the_same_in_any_pieces_and_through_every_function() {
-    let all: Vec<Vec<u8>> = cases().into_iter().map(|(_, octets, _)| octets).collect();
+    let all: Vec<Vec<u8>> = cases().into_iter().map(|(_, bytes, _)| bytes).collect();
     let words = [
         "\r\n",
         "\r\n--m\r\n",
@@ -126,11 +126,11 @@ fn changed_messages_read_the_same_in_any_pieces_and_through_every_function() {
     let words = words.map(str::as_bytes);
     let mut random = Random::new(holdfast_fuzz::seed());
     for round in 0..30_000 {
-        let octets = random.mutated(&all[round % all.len()], &all, &words);
-        let context = octets.escape_ascii();
-        let whole = summary([&octets[..]]);
+        let bytes = random.mutated(&all[round % all.len()], &all, &words);
+        let context = bytes.escape_ascii();
+        let whole = summary([&bytes[..]]);
         assert_eq!(
-            summary(random.cut(&octets, 1 + round % 40)),
+            summary(random.cut(&bytes, 1 + round % 40)),
             whole,
             "{context}"
         );
@@ -141,8 +141,8 @@ fn changed_messages_read_the_same_in_any_pieces_and_through_every_function() {
                 .all(|it| shown(it) == *it && it.len() <= 255),
             "{context}"
         );
-        let message = Message::read(&octets).unwrap();
-        assert_eq!(&Header::read(&octets), message.header(), "{context}");
+        let message = Message::read(&bytes).unwrap();
+        assert_eq!(&Header::read(&bytes), message.header(), "{context}");
         assert!(
             message.header().subject.starts_with(&whole.subject),
             "{context}"
@@ -203,7 +203,7 @@ fn a_line_without_a_blank_continues_only_a_field_that_ends_with_a_semicolon() {
 
 #[test]
 fn a_word_with_an_endless_name_of_a_charset_is_not_decoded() {
-    let word = |octets: usize| format!("=?{}?q?ä?=", "x".repeat(octets));
+    let word = |bytes: usize| format!("=?{}?q?ä?=", "x".repeat(bytes));
     let subject = |word: String| Header::read(format!("Subject: {word}\n\n").as_bytes()).subject;
     assert_eq!(subject(word(64)), "ä");
     assert_eq!(subject(word(65)), word(65));

@@ -78,8 +78,8 @@ fn draft(random: &mut Random) -> Draft<'static> {
     }
 }
 
-fn assert_is_well_formed(octets: &[u8]) {
-    let text = str::from_utf8(octets).unwrap();
+fn assert_is_well_formed(bytes: &[u8]) {
+    let text = str::from_utf8(bytes).unwrap();
     // An attached message must not be encoded (RFC 2046 section 5.2.1).
     let seven_bits = text
         .split("Content-Transfer-Encoding: 8bit")
@@ -91,7 +91,7 @@ fn assert_is_well_formed(octets: &[u8]) {
             .all(|it| it.len() <= 998 && !it.contains(['\r', '\n', '\0'])),
         "{text}"
     );
-    let parsed = MessageParser::new().parse(octets).unwrap();
+    let parsed = MessageParser::new().parse(bytes).unwrap();
     assert!(
         parsed.bcc().is_none()
             && parsed.date().is_some()
@@ -105,10 +105,10 @@ fn what_is_written_reads_back_here_and_with_another_parser() {
     let mut random = Random::new(holdfast_fuzz::seed());
     for _ in 0..5000 {
         let draft = draft(&mut random);
-        let octets = draft.write();
-        let context = String::from_utf8_lossy(&octets);
-        assert_is_well_formed(&octets);
-        let message = Message::read(&octets).unwrap();
+        let bytes = draft.write();
+        let context = String::from_utf8_lossy(&bytes);
+        assert_is_well_formed(&bytes);
+        let message = Message::read(&bytes).unwrap();
         let header = message.header();
         assert_eq!(
             (&header.from[..], &header.to, &header.cc),
@@ -138,7 +138,7 @@ fn what_is_written_reads_back_here_and_with_another_parser() {
             "{context}"
         );
 
-        let other = MessageParser::new().parse(&octets).unwrap();
+        let other = MessageParser::new().parse(&bytes).unwrap();
         assert_eq!(other.subject().unwrap_or_default(), header.subject);
         assert_eq!(
             other.in_reply_to().as_text(),

@@ -392,8 +392,8 @@ fn text_of(record: &Record) -> Option<String> {
     let RData::TXT(txt) = &record.data else {
         return None;
     };
-    let octets = txt.txt_data.concat();
-    let text = String::from_utf8_lossy(&octets);
+    let bytes = txt.txt_data.concat();
+    let text = String::from_utf8_lossy(&bytes);
     Some(text.replace(
         holdfast_mail::printable::controls_more_than_spacing,
         "\u{fffd}",

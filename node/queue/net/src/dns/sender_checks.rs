@@ -8,7 +8,7 @@ use holdfast_mail::auth::dns::{Dns, DnsFailed};
 use super::{Answer, Resolver, judged, text_of};
 
 impl Resolver {
-    /// Looks up a name without checking its characters, because an SPF macro can produce any octet.
+    /// Looks up a name without checking its characters, because an SPF macro can produce any byte.
     async fn any_name(&self, name: &str, kind: RecordType) -> Result<Answer, DnsFailed> {
         let Ok(name) = Name::from_labels(name.split('.').map(str::as_bytes)) else {
             return Ok(Answer::NoName);

@@ -56,7 +56,7 @@ impl Said {
         self != Self::Record && !self.is_none()
     }
 
-    fn of(label: &str) -> Self {
+    fn from_label(label: &str) -> Self {
         let place: usize = label.parse().unwrap();
         Self::ALL[place]
     }
@@ -176,7 +176,7 @@ async fn a_family_that_was_not_answered_for_is_never_one_without_addresses() {
     let server = Server::new(|name, kind| {
         let mut labels = name.split('.');
         let (v6, v4) = (labels.next().unwrap(), labels.next().unwrap());
-        Said::of(if kind == RecordType::AAAA { v6 } else { v4 })
+        Said::from_label(if kind == RecordType::AAAA { v6 } else { v4 })
     });
     let resolver = server.resolver(Memory::None);
     let resolver = &resolver;
@@ -223,7 +223,7 @@ fn the_address_families_take_turns() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_question_takes_a_failure_for_there_is_none() {
     // In the name of an address, the last number comes first: 7.2.0.192.in-addr.arpa.
-    let server = Server::new(|name, _| Said::of(name.split('.').next().unwrap()));
+    let server = Server::new(|name, _| Said::from_label(name.split('.').next().unwrap()));
     let resolver = server.resolver(Memory::None);
     for (place, said) in Said::ALL.into_iter().enumerate() {
         let name = format!("{place}.example");

@@ -21,7 +21,7 @@ use crate::tls::{Dane, Tlsa};
 static IS_PROBED: AtomicBool = AtomicBool::new(false);
 
 #[derive(Default)]
-struct Found {
+struct TlsaAnswer {
     records: Vec<Record>,
     is_validated: bool,
 }
@@ -127,15 +127,15 @@ impl Resolver {
         ))
     }
 
-    fn flagged(&self, name: Name, kind: RecordType) -> BoxFuture<'_, io::Result<Found>> {
+    fn flagged(&self, name: Name, kind: RecordType) -> BoxFuture<'_, io::Result<TlsaAnswer>> {
         Box::pin(async move {
             let sources = self.sources();
             match sources.servers.flagged(Query::query(name, kind)).await {
-                Ok(answer) => Ok(Found {
+                Ok(answer) => Ok(TlsaAnswer {
                     records: answer.answers.clone(),
                     is_validated: answer.metadata.authentic_data,
                 }),
-                Err(error) => without_records(error).map(|_| Found::default()),
+                Err(error) => without_records(error).map(|_| TlsaAnswer::default()),
             }
         })
     }

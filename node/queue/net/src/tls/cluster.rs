@@ -81,11 +81,11 @@ enum Callers {
 #[derive(Clone)]
 pub struct ClusterServer {
     callers: Callers,
-    pub(super) shown: Arc<ArcSwap<Shown>>,
+    pub(super) shown: Arc<ArcSwap<ServerIdentity>>,
     former: Arc<Mutex<FormerCallers>>,
 }
 
-pub(super) struct Shown {
+pub(super) struct ServerIdentity {
     config: Arc<ServerConfig>,
     authorities: Vec<Vec<u8>>,
     /// Set when an authority is no longer trusted. The connections that were accepted before then end.
@@ -103,7 +103,7 @@ impl ClusterServer {
     }
 
     fn new(callers: Callers, credentials: &Credentials) -> Result<Self, TlsError> {
-        let shown = Shown {
+        let shown = ServerIdentity {
             config: Arc::new(cluster_server(callers, credentials)?),
             authorities: credentials.authorities.clone(),
             outdated: Arc::default(),
@@ -126,7 +126,7 @@ impl ClusterServer {
             before.outdated.store(true, Ordering::Relaxed);
             Arc::default()
         };
-        self.shown.store(Arc::new(Shown {
+        self.shown.store(Arc::new(ServerIdentity {
             config,
             authorities: credentials.authorities.clone(),
             outdated,

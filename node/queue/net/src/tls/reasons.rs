@@ -45,7 +45,7 @@ pub(super) fn short_key(certificate: &[u8]) -> Option<String> {
     let PublicKey::RSA(key) = certificate.public_key().parsed().ok()? else {
         return None;
     };
-    let bits = 8 * key.modulus.iter().skip_while(|octet| **octet == 0).count();
+    let bits = 8 * key.modulus.iter().skip_while(|byte| **byte == 0).count();
     (bits < RSA_BITS_MIN).then(|| {
         format!("a certificate of the server has an RSA key of {bits} bits, and this node needs {RSA_BITS_MIN}")
     })

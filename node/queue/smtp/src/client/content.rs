@@ -8,7 +8,7 @@
 
 use holdfast_mail::mutant;
 
-use crate::body::Octets;
+use crate::body::Bytes;
 use crate::seven_bit::SevenBit;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(super) struct Content {
     fed: u64,
     /// The last two bytes fed. At the start CRLF, because a line begins there.
     last: [u8; 2],
-    octets: Octets,
+    bytes: Bytes,
     converter: Option<SevenBit>,
 }
 
@@ -49,7 +49,7 @@ impl Content {
             len,
             fed: 0,
             last: *b"\r\n",
-            octets: Octets::default(),
+            bytes: Bytes::default(),
             converter: None,
         }
     }
@@ -74,7 +74,7 @@ impl Content {
             return Err(Fault::Longer);
         }
         // The last byte completes a chunk, so it must not be a CR that waits for its LF.
-        if !self.octets.check(chunk) || (fed == self.len && !self.octets.whole()) {
+        if !self.bytes.check(chunk) || (fed == self.len && !self.bytes.whole()) {
             return Err(Fault::LineEnds);
         }
         self.fed = fed;

@@ -50,7 +50,7 @@ pub use transaction::{Fate, Mail, Outcome, RecipientResult};
 
 /// How much of a message may be read before it is sent, to see whether its header section is ASCII. The rest is
 /// assumed to be ASCII.
-const HEADER_OCTETS_MAX: usize = 256 << 10;
+const HEADER_BYTES_MAX: usize = 256 << 10;
 
 /// Content is collected up to this size before it is written, bytes. A smaller value costs system calls, a larger
 /// one costs memory on every connection.
@@ -433,7 +433,7 @@ impl Session {
         if self.phase == Phase::Header {
             self.read_ahead.extend_from_slice(chunk);
             let is_ascii = smtputf8::has_ascii_header(&self.read_ahead);
-            let is_enough = self.read_ahead.len() >= HEADER_OCTETS_MAX;
+            let is_enough = self.read_ahead.len() >= HEADER_BYTES_MAX;
             if let Some(is_ascii) = is_ascii.or(is_enough.then_some(true)) {
                 self.header_read(is_ascii);
             }

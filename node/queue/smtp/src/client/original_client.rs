@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use holdfast_mail::{Domain, Envelope};
 
 /// The longest command, with its CRLF (RFC 5321 section 4.5.3.1.4).
-const COMMAND_OCTETS_MAX: usize = 512;
+const COMMAND_BYTES_MAX: usize = 512;
 
 const UNAVAILABLE: &str = "[UNAVAILABLE]";
 
@@ -65,7 +65,7 @@ impl OriginalClient {
     /// `None` for a message that no client brought, such as a notification of this cluster, and for one of a customer
     /// who logged in. The customer's computer is no mail server, and no primary accepts mail from it.
     #[must_use]
-    pub fn of(envelope: &Envelope) -> Option<Self> {
+    pub fn from_envelope(envelope: &Envelope) -> Option<Self> {
         if envelope.is_submitted() {
             return None;
         }
@@ -118,7 +118,7 @@ impl Xclient {
             ("HELO", helo.as_str()),
         ] {
             let part = format!(" {attribute}={value}");
-            let has_room = command.len() + part.len() + "\r\n".len() <= COMMAND_OCTETS_MAX;
+            let has_room = command.len() + part.len() + "\r\n".len() <= COMMAND_BYTES_MAX;
             if has_room && accepted.iter().any(|name| name == attribute) {
                 command.push_str(&part);
             }
@@ -209,12 +209,12 @@ mod tests {
             ..Envelope::new(body, recipients)
         };
         let client = xclient("192.0.2.7", "client.example").client;
-        assert_eq!(OriginalClient::of(&envelope), Some(client));
+        assert_eq!(OriginalClient::from_envelope(&envelope), Some(client));
         envelope.authentication = Some(Authentication::by_login());
-        assert_eq!(OriginalClient::of(&envelope), None);
+        assert_eq!(OriginalClient::from_envelope(&envelope), None);
         envelope.authentication = None;
         envelope.client.clear();
-        assert_eq!(OriginalClient::of(&envelope), None);
+        assert_eq!(OriginalClient::from_envelope(&envelope), None);
     }
 
     fn xclient(address: &str, helo: &str) -> Xclient {
@@ -245,7 +245,7 @@ mod tests {
             ..xclient("192.0.2.7", &"h".repeat(255))
         };
         let command = long.command(&all());
-        assert!(command.len() <= COMMAND_OCTETS_MAX && !command.contains("HELO"));
+        assert!(command.len() <= COMMAND_BYTES_MAX && !command.contains("HELO"));
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl Reply {
     }
 
     pub(super) fn subject(&self, context: Context) -> Subject {
-        Subject::of(context, self.code, &self.lines.join(" "))
+        Subject::classify(context, self.code, &self.lines.join(" "))
     }
 
     /// The reply for people to read, on one line of at most [`RECORDED_BYTES_MAX`] bytes.

@@ -234,7 +234,7 @@ impl Transaction {
         // The result of a recipient verification is cached for other messages, so it must be about the mailbox.
         let is_unknown = || {
             matches!(
-                MailboxState::of(&settled.reply),
+                MailboxState::from_reply(&settled.reply),
                 Some(MailboxState::Unknown | MailboxState::Unavailable)
             )
         };

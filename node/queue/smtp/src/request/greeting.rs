@@ -4,9 +4,9 @@
 //! domain name or an address literal is kept. In any other name, characters with a special meaning are replaced.
 
 use holdfast_mail::Domain;
-use holdfast_mail::address::DOMAIN_OCTETS_MAX;
+use holdfast_mail::address::DOMAIN_BYTES_MAX;
 
-/// The name in a form that is safe in a trace line. The argument may have any octets.
+/// The name in a form that is safe in a trace line. The argument may have any bytes.
 pub(super) fn name(argument: &[u8]) -> String {
     let text = String::from_utf8_lossy(argument);
     let domain = |text: &str| Domain::parse(text).ok().map(|domain| domain.to_string());
@@ -22,7 +22,7 @@ fn replaced(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
     text.chars()
         .map(|c| if plain(c) { c } else { '?' })
-        .take(DOMAIN_OCTETS_MAX)
+        .take(DOMAIN_BYTES_MAX)
         .collect()
 }
 
@@ -48,6 +48,6 @@ mod tests {
         ] {
             assert_eq!(name(given), kept, "{}", given.escape_ascii());
         }
-        assert_eq!(name(&[b'x'; 2000]).len(), DOMAIN_OCTETS_MAX);
+        assert_eq!(name(&[b'x'; 2000]).len(), DOMAIN_BYTES_MAX);
     }
 }

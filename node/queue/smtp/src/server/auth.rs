@@ -56,7 +56,7 @@ impl Session {
                 }
             };
             return match initial {
-                // RFC 4954 section 4: `=` is a response without octets.
+                // RFC 4954 section 4: `=` is a response without bytes.
                 Some("=") => self.proceed(exchange, ""),
                 Some(word) => self.proceed(exchange, word),
                 None => self.prompt(exchange),

@@ -167,7 +167,7 @@ impl Session {
     fn reject_for_service(&mut self, request: &Request, rejection: Reply) {
         match request {
             Request::Data => self.reject_data(rejection),
-            // The octets of the chunk follow in any case (RFC 3030 section 2).
+            // The bytes of the chunk follow in any case (RFC 3030 section 2).
             Request::Bdat { len, .. } => {
                 self.state = State::DropChunk {
                     left: *len,
@@ -389,7 +389,7 @@ impl Session {
             None
         };
         match rejection {
-            // RFC 3030 section 2: the octets of the chunk follow, even after a rejection.
+            // RFC 3030 section 2: the bytes of the chunk follow, even after a rejection.
             Some(rejection) => {
                 self.state = State::DropChunk {
                     left: len,

@@ -455,7 +455,7 @@ impl Session {
             if let Some(reply) = self.rejections.pop_front() {
                 return Step::Rejected(reply);
             }
-            // The rejection of a chunk comes after its octets, and before the reset.
+            // The rejection of a chunk comes after its bytes, and before the reset.
             let is_rejecting = matches!(self.state, State::DropChunk { .. });
             if self.reset && !is_rejecting {
                 self.reset = false;

@@ -4,14 +4,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_mail::content::quoted_printable::Quoted;
 
-/// Octets in one base64 line of 76 characters.
-const BASE64_LINE_OCTETS: usize = 57;
+/// Bytes in one base64 line of 76 characters.
+const BASE64_LINE_BYTES: usize = 57;
 
 #[derive(Debug)]
 pub(super) enum Encoder {
     Text(Quoted),
     Data {
-        /// Octets that do not fill a line yet.
+        /// Bytes that do not fill a line yet.
         rest: Vec<u8>,
         /// The last line had a line end. Before a boundary, that line end belongs to the boundary.
         owes_line_end: bool,
@@ -48,7 +48,7 @@ impl Encoder {
                     rest.extend_from_slice(b"\r\n");
                 }
                 rest.extend_from_slice(text.unwrap_or(piece));
-                let whole = rest.len() - rest.len() % BASE64_LINE_OCTETS;
+                let whole = rest.len() - rest.len() % BASE64_LINE_BYTES;
                 base64_lines(&rest[..whole], out);
                 rest.drain(..whole);
             }
@@ -70,7 +70,7 @@ impl Encoder {
 }
 
 fn base64_lines(data: &[u8], out: &mut Vec<u8>) {
-    for line in data.chunks(BASE64_LINE_OCTETS) {
+    for line in data.chunks(BASE64_LINE_BYTES) {
         out.extend_from_slice(STANDARD.encode(line).as_bytes());
         out.extend_from_slice(b"\r\n");
     }

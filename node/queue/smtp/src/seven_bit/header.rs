@@ -6,7 +6,7 @@ use std::ops::Range;
 #[derive(Debug)]
 pub(super) struct Header {
     pub(super) content: Content,
-    /// Octets of the section without its empty line.
+    /// Bytes of the section without its empty line.
     len: usize,
     /// The position of the Content-Transfer-Encoding field in the section.
     encoding_field: Option<Range<usize>>,
@@ -77,7 +77,7 @@ impl Header {
         }
     }
 
-    /// Writes the section with `encoding` as its Content-Transfer-Encoding. `buffered` must begin with the octets that
+    /// Writes the section with `encoding` as its Content-Transfer-Encoding. `buffered` must begin with the bytes that
     /// [`Self::read`] got. Returns the content that follows them.
     pub(super) fn write<'a>(
         &self,
@@ -111,7 +111,7 @@ impl Content {
     /// Reads the value of Content-Type. `None` if it names no type.
     fn read(value: &[u8]) -> Option<Self> {
         let media = word(value);
-        let mut names = media.splitn(2, |octet| *octet == b'/');
+        let mut names = media.splitn(2, |byte| *byte == b'/');
         let (kind, subtype) = (names.next()?, names.next().unwrap_or_default());
         Some(match kind {
             b"" => return None,
@@ -162,7 +162,7 @@ fn fields(section: &[u8]) -> impl Iterator<Item = Range<usize>> {
 /// The first word of a value, in lower case.
 fn word(value: &[u8]) -> Vec<u8> {
     let value = value.trim_ascii_start();
-    let is_end = |octet: &u8| octet.is_ascii_whitespace() || matches!(octet, b';' | b'(');
+    let is_end = |byte: &u8| byte.is_ascii_whitespace() || matches!(byte, b';' | b'(');
     let end = value.iter().position(is_end).unwrap_or(value.len());
     value[..end].to_ascii_lowercase()
 }
@@ -170,10 +170,10 @@ fn word(value: &[u8]) -> Vec<u8> {
 /// The boundary in the value of Content-Type.
 fn boundary(value: &[u8]) -> Option<Vec<u8>> {
     let (mut is_quoted, mut is_escaped) = (false, false);
-    let mut parameters = value.split(|octet| {
-        is_quoted ^= *octet == b'"' && !is_escaped;
-        is_escaped = *octet == b'\\' && !is_escaped;
-        *octet == b';' && !is_quoted
+    let mut parameters = value.split(|byte| {
+        is_quoted ^= *byte == b'"' && !is_escaped;
+        is_escaped = *byte == b'\\' && !is_escaped;
+        *byte == b';' && !is_quoted
     });
     let value = parameters.find_map(|parameter| {
         let equals = memchr::memchr(b'=', parameter)?;
@@ -192,15 +192,15 @@ fn boundary(value: &[u8]) -> Option<Vec<u8>> {
 
 /// The text before the closing quote.
 fn unquoted(text: &[u8]) -> Vec<u8> {
-    let mut octets = text.iter().copied();
+    let mut bytes = text.iter().copied();
     let mut out = Vec::new();
-    while let Some(octet) = octets.next() {
-        match octet {
+    while let Some(byte) = bytes.next() {
+        match byte {
             b'"' => break,
-            b'\\' => out.extend(octets.next()),
+            b'\\' => out.extend(bytes.next()),
             // Line ends of a folded field.
             b'\r' | b'\n' => {}
-            _ => out.push(octet),
+            _ => out.push(byte),
         }
     }
     out

@@ -9,7 +9,7 @@
 //! | `option xclient ADDRESS HELO [HOST [unconfirmed]]`, `proxy [ADDRESS HELO] PRIMARY` | the original client |
 //! | `S: …` / `S<: …` | the primary sends this with / without CRLF; `\r \n \0 \\ \e` are escapes |
 //! | `C: …` | the client has written exactly this line |
-//! | `hex …` | the client has written exactly these octets |
+//! | `hex …` | the client has written exactly these bytes |
 //! | `send from=… to=a,b [8bit] [utf8] [len=n] [ret=…] [envid=…] [notify=…] [orcpt=…] [content=…]` | |
 //! | `send only-ask …` | as `send`, but the content is not sent |
 //! | `content` | the client asks for the content of `send` and gets it; small content is written with its end |
@@ -236,8 +236,8 @@ impl Replay {
             }
             "hex" => {
                 self.drain();
-                let octets = rest.split(' ').map(|octet| u8::from_str_radix(octet, 16));
-                let expected: Vec<u8> = octets.map(Result::unwrap).collect();
+                let bytes = rest.split(' ').map(|byte| u8::from_str_radix(byte, 16));
+                let expected: Vec<u8> = bytes.map(Result::unwrap).collect();
                 let written = &self.written;
                 assert!(written.starts_with(&expected), "{name}: {written:x?}");
                 self.written.drain(..expected.len());

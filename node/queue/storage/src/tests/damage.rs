@@ -122,7 +122,10 @@ fn a_changed_bit_in_a_table_file_asks_for_one_start_and_poisons_nothing() {
     flip(&oldest_file(dir.path(), "sst"), 100);
     store.empty_cache();
     assert!(store.move_all().and_then(|()| store.move_all()).is_err());
-    assert_eq!(Severity::of(&ended.try_recv().unwrap()), Severity::Restarts);
+    assert_eq!(
+        Severity::from_error(&ended.try_recv().unwrap()),
+        Severity::Restarts
+    );
     drop(store);
 
     let store = BodyStore::open(dir.path(), options()).unwrap();

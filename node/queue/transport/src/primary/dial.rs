@@ -217,7 +217,7 @@ pub fn dial<'a>(
         let policy = match dialing.security {
             Security::Required(Trust::Key(_)) => None,
             _ if target.is_by_mx => {
-                Some(TlsPolicy::of(cluster, resolver, target.domain, target.private).await)
+                Some(TlsPolicy::look_up(cluster, resolver, target.domain, target.private).await)
             }
             _ => None,
         };

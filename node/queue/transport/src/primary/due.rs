@@ -51,7 +51,7 @@ pub(super) fn checks(
         if policy.signed_in_only || now < due {
             continue;
         }
-        let server = Server::of(view, &record)?;
+        let server = Server::read(view, &record)?;
         let index = *indices.entry(server).or_insert_with_key(|server| {
             checks.push(Check {
                 server: server.clone(),

@@ -142,7 +142,7 @@ pub fn check_now(destination: &Destination) -> BoxFuture<'_, Result<Reached, Unr
 }
 
 /// Whether other nodes reach a server that this node has not reached.
-pub enum Compared {
+pub enum PeerComparison {
     Down,
     /// The server is up again for this node too.
     Up,
@@ -151,7 +151,7 @@ pub enum Compared {
 }
 
 /// Asks the other nodes whether they reach the server. If only this node fails, its status reports that.
-pub fn compare(destination: &Destination) -> BoxFuture<'_, Compared> {
+pub fn compare(destination: &Destination) -> BoxFuture<'_, PeerComparison> {
     Box::pin(async move {
         let cluster = &destination.cluster;
         let domain = &destination.domain;
@@ -159,10 +159,10 @@ pub fn compare(destination: &Destination) -> BoxFuture<'_, Compared> {
         let members = cluster.members().into_iter().map(|member| member.id);
         let others: Vec<NodeId> = members.filter(|node| *node != me).collect();
         let Some(other) = other_nodes::first_that_reaches(cluster, domain, &others).await else {
-            return Compared::Down;
+            return PeerComparison::Down;
         };
         let Err(why) = reached(destination).await else {
-            return Compared::Up;
+            return PeerComparison::Up;
         };
         if !why.is_rate_limit() {
             let blocked = cluster.activity().blocked();
@@ -173,7 +173,7 @@ pub fn compare(destination: &Destination) -> BoxFuture<'_, Compared> {
                 why.refuses_cluster(),
             );
         }
-        Compared::UpFor(other)
+        PeerComparison::UpFor(other)
     })
 }
 
@@ -186,9 +186,9 @@ pub fn judged(
         let cluster = &destination.cluster;
         let domain = destination.domain.clone();
         let other = match compare(destination).await {
-            Compared::Up => None,
-            Compared::UpFor(node) => cluster.on_duty().contains(&node).then_some(node),
-            Compared::Down => {
+            PeerComparison::Up => None,
+            PeerComparison::UpFor(node) => cluster.on_duty().contains(&node).then_some(node),
+            PeerComparison::Down => {
                 let policy = query::policy(&cluster.view(), &domain);
                 let mut why = failed.why;
                 if let Some(host) = failed.host.filter(|_| policy.is_ok_and(|it| it.ping)) {

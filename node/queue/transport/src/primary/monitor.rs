@@ -51,9 +51,9 @@ struct Monitor {
     cluster: Cluster,
     resolver: Arc<Resolver>,
     waiting: VecDeque<Check>,
-    checks: JoinSet<Checked>,
+    checks: JoinSet<TimedCheck>,
     /// Results that are not recorded yet.
-    checked: Vec<Checked>,
+    checked: Vec<TimedCheck>,
     /// Servers from the beginning of their check until its result is recorded.
     under_way: HashSet<Server>,
     /// At most one pass runs at a time.
@@ -61,7 +61,7 @@ struct Monitor {
     search_at: Instant,
 }
 
-struct Checked {
+struct TimedCheck {
     check: Check,
     began: Timestamp,
     /// Why the server is down. `None`: it is up.
@@ -69,7 +69,7 @@ struct Checked {
 }
 
 struct Pass {
-    recorded: Vec<Checked>,
+    recorded: Vec<TimedCheck>,
     /// The checks that are due, and when to search again. `None`: there was no search.
     found: Option<(Vec<Check>, Instant)>,
 }
@@ -96,7 +96,7 @@ pub fn run(
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             ticks
         });
-        let mut ticker = Ticker::of("checks of primaries");
+        let mut ticker = Ticker::for_task("checks of primaries");
         loop {
             let may_check = !monitor.waiting.is_empty() && monitor.checks.len() < CHECKS_MAX;
             tokio::select! {
@@ -166,7 +166,7 @@ impl Monitor {
         self.checks.spawn(async move {
             let began = destination.cluster.time();
             let down = why_down(&destination, &check).await;
-            Checked { check, began, down }
+            TimedCheck { check, began, down }
         });
     }
 
@@ -217,7 +217,7 @@ async fn search(cluster: &Cluster) -> (Vec<Check>, Instant) {
 }
 
 /// Records the results for the domains that still have the server that was checked.
-async fn record(cluster: &Cluster, results: &[Checked]) {
+async fn record(cluster: &Cluster, results: &[TimedCheck]) {
     let is_of = |check: &Check, domain: &Domain| {
         let is_of = check.server.is_of(&cluster.view(), domain);
         is_of.unwrap_or_else(unreadable)

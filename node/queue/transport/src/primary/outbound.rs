@@ -32,7 +32,7 @@ const OPENING_WAIT_MAX: Duration = Duration::from_secs(15);
 const ADDRESSES_MAX: usize = 2;
 
 /// The address that has answered, or why none has.
-type Tried = Result<SocketAddr, (Outcome, String)>;
+type TrialResult = Result<SocketAddr, (Outcome, String)>;
 
 /// Whether the host sends anything, even a refusal. `private`: it may have a private address.
 pub fn try_server(
@@ -49,7 +49,7 @@ pub fn try_relay(cluster: &Cluster, relay: Relay) -> BoxFuture<'_, Trial> {
     Box::pin(async move { limited(relay.host.clone(), session(cluster, relay)).await })
 }
 
-async fn limited(host: String, trying: impl Future<Output = Tried>) -> Trial {
+async fn limited(host: String, trying: impl Future<Output = TrialResult>) -> Trial {
     let tried = timeout(TIME_MAX, Box::pin(trying)).await;
     let tried = tried.unwrap_or_else(|_| Err(not_tried("there was no result in time")));
     let is_public_port_25 = matches!(&tried, Ok(it) if it.port() == PORT && is_public(it.ip()));
@@ -71,7 +71,7 @@ fn no_domain() -> Result<Domain, (Outcome, String)> {
     Domain::parse("check.invalid").map_err(not_tried)
 }
 
-async fn session(cluster: &Cluster, relay: Relay) -> Tried {
+async fn session(cluster: &Cluster, relay: Relay) -> TrialResult {
     let destination = Destination {
         cluster: cluster.clone(),
         resolver: Arc::new(cluster.resolver().clone()),
@@ -89,7 +89,7 @@ async fn session(cluster: &Cluster, relay: Relay) -> Tried {
 }
 
 /// Many mail servers have only IPv4. So an answer over IPv6 counts only if the host or this node has no IPv4.
-async fn any_answer(cluster: &Cluster, host: &str, port: u16, private: bool) -> Tried {
+async fn any_answer(cluster: &Cluster, host: &str, port: u16, private: bool) -> TrialResult {
     let Addresses { mut known, missing } = Host::named(cluster.resolver(), host).await.addresses;
     known.sort();
     let (mut v4, mut v6): (Vec<_>, Vec<_>) = known.into_iter().partition(IpAddr::is_ipv4);

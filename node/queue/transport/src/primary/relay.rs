@@ -18,7 +18,7 @@ pub struct Relay {
 
 impl Relay {
     #[must_use]
-    pub fn of(courier: &Courier) -> Option<Self> {
+    pub fn from_courier(courier: &Courier) -> Option<Self> {
         let (host, port) = courier.relay_via.as_ref()?.rsplit_once(':')?;
         let login = courier
             .relay_user

@@ -18,7 +18,7 @@ pub struct Server {
 }
 
 impl Server {
-    pub(super) fn of(view: &dyn KvRead, record: &DomainRecord) -> Result<Self, KvError> {
+    pub(super) fn read(view: &dyn KvRead, record: &DomainRecord) -> Result<Self, KvError> {
         let domain = &record.name;
         let route = query::route(view, domain)?;
         let policy = query::policy(view, domain)?;
@@ -34,7 +34,7 @@ impl Server {
 
     fn find(view: &dyn KvRead, domain: &Domain) -> Result<Option<Self>, KvError> {
         let record = query::domain(view, domain)?;
-        record.map(|record| Self::of(view, &record)).transpose()
+        record.map(|record| Self::read(view, &record)).transpose()
     }
 
     /// `None`: the domain has no record, or it cannot be read. Then the domain shares its server with no other.

@@ -32,7 +32,7 @@ pub(super) struct Demand {
 
 impl<'a> TlsPolicy<'a> {
     /// `private`: the host with the MTA-STS policy may have a private address.
-    pub(super) async fn of(
+    pub(super) async fn look_up(
         cluster: &Cluster,
         resolver: &'a Resolver,
         domain: &'a Domain,

@@ -21,7 +21,7 @@ pub struct BodyHashes(Vec<(CanonicalBody, Hashing)>);
 struct Hashing {
     kind: Kind,
     context: <Sha256 as HashImpl>::Context,
-    /// Octets of the canonical body so far.
+    /// Bytes of the canonical body so far.
     len: u64,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct BodyHash {
 impl BodyHashes {
     pub fn for_signatures_in(header: &[u8]) -> Self {
         let mut all: Vec<(CanonicalBody, Hashing)> = Vec::new();
-        for kind @ (form, algorithm, _) in Signatures::of(header).hashes() {
+        for kind @ (form, algorithm, _) in Signatures::parse(header).hashes() {
             if all.iter().any(|(_, known)| known.kind == kind) {
                 continue;
             }

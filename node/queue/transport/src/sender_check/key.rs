@@ -23,7 +23,7 @@ const RSA_BITS_MIN: usize = 1024;
 pub(super) struct Key(Txt);
 
 impl Key {
-    pub(super) async fn of(resolver: &Resolver, signature: &dkim::Signature) -> Self {
+    pub(super) async fn look_up(resolver: &Resolver, signature: &dkim::Signature) -> Self {
         let name = ascii(signature.domain_key().trim_end_matches('.'));
         let Ok(Ok(texts)) = timeout(TIME_MAX, Dns::texts(resolver, &name)).await else {
             return Self::unknown();

@@ -34,9 +34,9 @@ const TIME_MAX: Duration = Duration::from_secs(5);
 /// The look-up of the domain's own servers comes last. It gets this much time even if [`TIME_MAX`] is used up.
 const OWN_SERVER_TIME_MIN: Duration = Duration::from_secs(1);
 
-/// A header up to this length is checked by the session's own task, octets. Nearly all mail has such a header, and its
+/// A header up to this length is checked by the session's own task, bytes. Nearly all mail has such a header, and its
 /// check costs less than a switch to another thread.
-const SHORT_HEADER_OCTETS_MAX: usize = 32 << 10;
+const SHORT_HEADER_BYTES_MAX: usize = 32 << 10;
 
 /// Checks longer headers. The queue is short, because the wait in it counts for [`TIME_MAX`].
 static LONG_HEADERS: Pool = Pool::new(2, 32);
@@ -55,7 +55,7 @@ pub struct Arrived {
     pub is_repaired: bool,
 }
 
-pub struct Checked {
+pub struct SenderVerdict {
     pub authentication: Authentication,
     pub rejection: Option<Rejection>,
     /// The result of each method, for the metrics.
@@ -69,9 +69,9 @@ pub enum Rejection {
     Unverified(Domain),
 }
 
-pub fn check(resolver: &Resolver, arrived: Arrived) -> BoxFuture<'_, Result<Checked, Busy>> {
+pub fn check(resolver: &Resolver, arrived: Arrived) -> BoxFuture<'_, Result<SenderVerdict, Busy>> {
     Box::pin(async move {
-        if arrived.header.len() <= SHORT_HEADER_OCTETS_MAX {
+        if arrived.header.len() <= SHORT_HEADER_BYTES_MAX {
             return Ok(examine(resolver, arrived).await);
         }
         let resolver = resolver.clone();
@@ -80,7 +80,7 @@ pub fn check(resolver: &Resolver, arrived: Arrived) -> BoxFuture<'_, Result<Chec
     })
 }
 
-async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
+async fn examine(resolver: &Resolver, arrived: Arrived) -> SenderVerdict {
     let Arrived {
         ref host,
         client,
@@ -91,7 +91,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
         is_repaired,
     } = arrived;
     let deadline = Instant::now() + TIME_MAX;
-    let signatures = Signatures::of(header);
+    let signatures = Signatures::parse(header);
     let helo = name(helo);
     // With the null sender, SPF checks the HELO name (RFC 7208 section 2.4).
     let (property, sender) = match reverse_path {
@@ -131,7 +131,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
     let words = dkim.iter().map(|signature| signature.word);
     // One good signature is enough.
     let dkim = words.min_by_key(|word| *word != "pass").unwrap_or("none");
-    Checked {
+    SenderVerdict {
         authentication: Authentication {
             proof: evidence.proof(),
             results,

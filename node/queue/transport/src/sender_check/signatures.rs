@@ -1,7 +1,7 @@
 //! Verifies the DKIM signatures of a message. The sender chooses their number and their size.
 //!
 //! For each name in a signature's `h=`, the library searches all fields of the header. Both are limited here, so that a
-//! message costs 16 million comparisons of octets at most.
+//! message costs 16 million comparisons of bytes at most.
 
 use futures::future::join_all;
 use holdfast_mail::{Domain, mutant};
@@ -17,8 +17,8 @@ use super::name;
 /// Signatures of one message that are verified, the newest ones. Each costs DNS queries and CPU time.
 const SIGNATURES_MAX: usize = 8;
 
-/// The names in `h=` with their colons, octets. Exim's long default has about 450.
-const SIGNED_NAMES_OCTETS_MAX: usize = 2048;
+/// The names in `h=` with their colons, bytes. Exim's long default has about 450.
+const SIGNED_NAMES_BYTES_MAX: usize = 2048;
 
 /// In a header with more fields, no signature is verified.
 const FIELDS_MAX: usize = 1000;
@@ -42,7 +42,7 @@ pub(super) struct Signatures<'a> {
 }
 
 impl<'a> Signatures<'a> {
-    pub(super) fn of(header: &'a [u8]) -> Self {
+    pub(super) fn parse(header: &'a [u8]) -> Self {
         // A strict parser drops signatures with `l=`.
         let is_strict = false;
         let mut message =
@@ -56,7 +56,7 @@ impl<'a> Signatures<'a> {
         for mut field in std::mem::take(&mut message.dkim_headers) {
             let signature = &mut field.header;
             let names: usize = signature.h.iter().map(|name| name.len() + 1).sum();
-            let is_cheap = names <= SIGNED_NAMES_OCTETS_MAX && message.headers.len() <= FIELDS_MAX;
+            let is_cheap = names <= SIGNED_NAMES_BYTES_MAX && message.headers.len() <= FIELDS_MAX;
             if chosen.len() < SIGNATURES_MAX && (is_cheap || mutant("dkim-has-no-limit")) {
                 // Without this, the DNS would be asked where to send reports of failures, and none are sent.
                 signature.r = false;
@@ -111,7 +111,7 @@ impl<'a> Signatures<'a> {
         let (form, algorithm, len) = body.kind;
         // With a wrong body hash, the signature fails before its key is needed.
         let key = if signature.bh == body.hash {
-            Key::of(resolver, signature).await
+            Key::look_up(resolver, signature).await
         } else {
             Key::unknown()
         };

@@ -5,7 +5,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{AccountChange, account_name, is_account_name};
 use holdfast_ledger::{Command, Refusal, Role, query};
 
-use super::{Authenticator, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
+use super::{Authenticator, PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN};
 use crate::domains::names;
 use crate::{Error, Person};
 
@@ -119,8 +119,8 @@ pub async fn hashed(
     authenticator: &Authenticator,
     given: String,
 ) -> Result<(String, String), Error> {
-    if !given.is_empty() && !(PASSWORD_OCTETS_MIN..=PASSWORD_OCTETS_MAX).contains(&given.len()) {
-        let why = format!("a password has {PASSWORD_OCTETS_MIN} to {PASSWORD_OCTETS_MAX} letters");
+    if !given.is_empty() && !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&given.len()) {
+        let why = format!("a password has {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} letters");
         return Err(Error::wrong(why));
     }
     let generated = if given.is_empty() {
@@ -150,7 +150,7 @@ mod tests {
     fn a_generated_password_is_long_and_new() {
         let one = generate().unwrap();
         assert_eq!(one.len(), 23, "{one}");
-        assert!(one.len() >= PASSWORD_OCTETS_MIN);
+        assert!(one.len() >= PASSWORD_BYTES_MIN);
         assert_ne!(one, generate().unwrap());
     }
 }

@@ -6,8 +6,8 @@ use totp_rs::{Builder, Secret, Totp};
 
 use crate::Error;
 
-/// Octets of a secret: 160 bits, as RFC 4226 section 4 recommends.
-const SECRET_OCTETS: usize = 20;
+/// Bytes of a secret: 160 bits, as RFC 4226 section 4 recommends.
+const SECRET_BYTES: usize = 20;
 
 /// A new secret for an authenticator. It takes effect only when the person has entered a first code.
 pub struct Enrolment {
@@ -20,14 +20,14 @@ pub struct Enrolment {
 
 impl Enrolment {
     pub fn new(account: &str, issuer: &str) -> Result<Self, Error> {
-        let mut secret = vec![0; SECRET_OCTETS];
+        let mut secret = vec![0; SECRET_BYTES];
         getrandom::fill(&mut secret).map_err(Error::broken)?;
-        Ok(Self::of(secret, account, issuer))
+        Ok(Self::from_secret(secret, account, issuer))
     }
 
     /// The enrolment for a secret that [`Self::new`] has generated before.
     #[must_use]
-    pub fn of(secret: Vec<u8>, account: &str, issuer: &str) -> Self {
+    pub fn from_secret(secret: Vec<u8>, account: &str, issuer: &str) -> Self {
         let text = Secret::new(secret.clone().into()).to_base32();
         // Account names have no other characters to escape (see `is_account_name`).
         let account = account.replace('+', "%2B").replace('@', "%40");
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn an_authenticator_gets_the_account_and_the_issuer() {
-        let offered = Enrolment::of(vec![0; 20], "ann+mx@example.org", "Holdfast");
+        let offered = Enrolment::from_secret(vec![0; 20], "ann+mx@example.org", "Holdfast");
         assert_eq!(
             offered.uri,
             "otpauth://totp/Holdfast:ann%2Bmx%40example.org\

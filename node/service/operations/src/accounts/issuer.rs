@@ -4,7 +4,7 @@
 //! checks the account's rights at each step.
 
 use holdfast_context::Cluster;
-use holdfast_ledger::issuer::{Issuer, IssuerId, TEXT_OCTETS_MAX};
+use holdfast_ledger::issuer::{Issuer, IssuerId, TEXT_BYTES_MAX};
 use holdfast_ledger::{Command, KvError, level, query};
 use holdfast_mail::Domain;
 
@@ -166,12 +166,12 @@ pub fn registration(portal_url: &str, domain: &Domain, issuer: &Issuer) -> Regis
 /// A client's id and secret are printable ASCII (RFC 6749 appendix A). The error never quotes the text.
 fn credential(name: &str, typed: &str) -> Result<String, Error> {
     let text = typed.trim();
-    if !(1..=TEXT_OCTETS_MAX).contains(&text.len()) {
+    if !(1..=TEXT_BYTES_MAX).contains(&text.len()) {
         return Err(Error::wrong(format!(
-            "the {name} must have 1 to {TEXT_OCTETS_MAX} characters"
+            "the {name} must have 1 to {TEXT_BYTES_MAX} characters"
         )));
     }
-    if !text.bytes().all(|octet| (b' '..=b'~').contains(&octet)) {
+    if !text.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
         return Err(Error::wrong(format!(
             "the {name} has a character that is not allowed. Copy it again"
         )));
@@ -194,7 +194,7 @@ mod tests {
             "a8Q\nx",
             "a8Q\u{200b}",
             "a8Q•••",
-            &"a8Q".repeat(TEXT_OCTETS_MAX),
+            &"a8Q".repeat(TEXT_BYTES_MAX),
         ] {
             assert!(!credential("secret", typed).unwrap_err().why.contains("a8Q"));
         }

@@ -29,7 +29,7 @@ pub fn run(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let checking = async {
-            let mut ticker = Ticker::of("issuers");
+            let mut ticker = Ticker::for_task("issuers");
             loop {
                 ticker.after(sleep(SEARCH_EVERY)).await;
                 if cluster.is_acting_leader() {

@@ -39,7 +39,7 @@ use tokio::time::Instant;
 use crate::Person;
 pub use codes::{Enrolment, code_fits};
 pub use credentials::Credentials;
-pub use password::{PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
+pub use password::{PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN};
 pub use session::{LINK_TIME, SESSION_TIME, Session, SessionKey, TICKET_TIME};
 pub use token::{NewToken, TokenError, bearer};
 

@@ -6,10 +6,10 @@ use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 
 /// A shorter password could be guessed from its hash.
-pub const PASSWORD_OCTETS_MIN: usize = 10;
+pub const PASSWORD_BYTES_MIN: usize = 10;
 
 /// Long enough for any typed password.
-pub const PASSWORD_OCTETS_MAX: usize = 1000;
+pub const PASSWORD_BYTES_MAX: usize = 1000;
 
 /// A dummy hash. It is checked if the account does not exist, so that the answer takes the same time.
 const NO_ACCOUNT: &str = "$argon2id$v=19$m=19456,t=2,p=1$YmFja3VwTVhiYWNrdXA\
@@ -23,7 +23,7 @@ pub(super) fn hash(password: &str) -> Result<String, String> {
 }
 
 pub(super) fn is_right(password: &str, hash: Option<&str>) -> bool {
-    if password.len() > PASSWORD_OCTETS_MAX {
+    if password.len() > PASSWORD_BYTES_MAX {
         return false;
     }
     let Ok(parsed) = PasswordHash::new(hash.unwrap_or(NO_ACCOUNT)) else {

@@ -32,7 +32,7 @@ const INBOX: &str = "inbox";
 const LINKED_SESSION: &str = "linked session";
 const TICKET: &str = "ticket";
 
-const HASH_OCTETS: usize = 32;
+const HASH_BYTES: usize = 32;
 
 #[derive(Clone)]
 pub struct SessionKey([u8; 32]);
@@ -237,9 +237,9 @@ impl SessionKey {
 
     fn open_text(&self, purpose: &str, text: &str) -> Option<String> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
-        let (hash, text) = bytes.split_at_checked(HASH_OCTETS)?;
+        let (hash, text) = bytes.split_at_checked(HASH_BYTES)?;
         // `blake3::Hash` compares in constant time.
-        if self.hash(purpose, text) != <[u8; HASH_OCTETS]>::try_from(hash).ok()? {
+        if self.hash(purpose, text) != <[u8; HASH_BYTES]>::try_from(hash).ok()? {
             return None;
         }
         String::from_utf8(text.to_vec()).ok()

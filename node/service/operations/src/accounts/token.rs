@@ -16,8 +16,8 @@ use crate::Error;
 /// The beginning of every token, so that tools can find leaked ones.
 const PREFIX: &str = "holdfast_";
 
-const ID_OCTETS: usize = 16;
-const SECRET_OCTETS: usize = 32;
+const ID_BYTES: usize = 16;
+const SECRET_BYTES: usize = 32;
 
 /// A new token. Its text is shown once, and is not stored.
 pub struct NewToken {
@@ -50,13 +50,13 @@ impl NewToken {
 }
 
 /// The text of a new token, its id, and the hash of its secret.
-pub(super) fn draw() -> Result<(String, [u8; ID_OCTETS], [u8; 32]), Error> {
-    let mut drawn = [0; ID_OCTETS + SECRET_OCTETS];
+pub(super) fn draw() -> Result<(String, [u8; ID_BYTES], [u8; 32]), Error> {
+    let mut drawn = [0; ID_BYTES + SECRET_BYTES];
     getrandom::fill(&mut drawn).map_err(Error::broken)?;
-    let mut id = [0; ID_OCTETS];
-    id.copy_from_slice(&drawn[..ID_OCTETS]);
+    let mut id = [0; ID_BYTES];
+    id.copy_from_slice(&drawn[..ID_BYTES]);
     let text = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(drawn));
-    Ok((text, id, *blake3::hash(&drawn[ID_OCTETS..]).as_bytes()))
+    Ok((text, id, *blake3::hash(&drawn[ID_BYTES..]).as_bytes()))
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -126,11 +126,11 @@ pub(super) fn is_token(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 
-pub(super) fn parse(text: &str) -> Option<([u8; ID_OCTETS], Vec<u8>)> {
+pub(super) fn parse(text: &str) -> Option<([u8; ID_BYTES], Vec<u8>)> {
     let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
-    let (id, secret) = bytes.split_at_checked(ID_OCTETS)?;
+    let (id, secret) = bytes.split_at_checked(ID_BYTES)?;
     let id = id.try_into().ok()?;
-    (secret.len() == SECRET_OCTETS).then(|| (id, secret.to_vec()))
+    (secret.len() == SECRET_BYTES).then(|| (id, secret.to_vec()))
 }
 
 #[cfg(test)]

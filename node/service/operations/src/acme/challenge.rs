@@ -33,8 +33,8 @@ const CONNECTIONS_PER_CLIENT_MAX: usize = 8;
 /// The timeout of a whole connection, so that slow clients cannot occupy all slots.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Octets of a request's head. This is the smallest limit that hyper accepts.
-const HEAD_OCTETS_MAX: usize = 8 << 10;
+/// Bytes of a request's head. This is the smallest limit that hyper accepts.
+const HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// How long to wait for the log entry with the answer. The leader lets the authority ask as soon as a majority has the
 /// entry, and this node may not have it yet.
@@ -105,7 +105,7 @@ async fn serve<F>(
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(CONNECTION_TIME_MAX)
-        .max_buf_size(HEAD_OCTETS_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service);
     match timeout(CONNECTION_TIME_MAX, connection).await {
@@ -207,7 +207,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_without_an_end_is_refused() {
-        let long = "a".repeat(2 * HEAD_OCTETS_MAX);
+        let long = "a".repeat(2 * HEAD_BYTES_MAX);
         let heard = asked(&get(&format!("/{long}"))).await;
         assert!(
             heard.starts_with("HTTP/1.1 414 ") || heard.starts_with("HTTP/1.1 431 "),

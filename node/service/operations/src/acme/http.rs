@@ -15,8 +15,8 @@ use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 /// The time for one request and its answer. Authorities need seconds to sign.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Octets of an answer. The longest is a chain of certificates, and the ledger accepts 64 KiB of it.
-const ANSWER_OCTETS_MAX: usize = 128 << 10;
+/// Bytes of an answer. The longest is a chain of certificates, and the ledger accepts 64 KiB of it.
+const ANSWER_BYTES_MAX: usize = 128 << 10;
 
 #[derive(Clone)]
 pub(super) struct Client {
@@ -42,7 +42,7 @@ impl HttpClient for Client {
                 scope: Scope::Any,
                 certificates: Certificates::SignedBy(client.authorities),
                 time_max: REQUEST_TIME_MAX,
-                answer_max: ANSWER_OCTETS_MAX,
+                answer_max: ANSWER_BYTES_MAX,
             };
             let answer = client.send(request.map(Body::new)).await;
             let answer = answer.map_err(|why| failed(&why))?;
@@ -99,9 +99,7 @@ mod tests {
     async fn an_authority_is_asked_under_its_certificate_and_its_answer_has_a_bound() {
         let answer = |length: usize| http::answer("200 OK", &"x".repeat(length));
         assert_eq!(asked(answer(3), true).await, Ok(b"xxx".to_vec()));
-        let long = asked(answer(ANSWER_OCTETS_MAX + 1), true)
-            .await
-            .unwrap_err();
+        let long = asked(answer(ANSWER_BYTES_MAX + 1), true).await.unwrap_err();
         assert!(long.contains("too long"), "{long}");
         let stranger = asked(answer(3), false).await.unwrap_err();
         assert!(stranger.contains("certificate"), "{stranger}");

@@ -22,7 +22,7 @@ pub struct TlsaRecords {
 }
 
 impl TlsaRecords {
-    pub fn of(kv: &dyn KvRead, hosts: &[String]) -> Result<Self, KvError> {
+    pub fn read(kv: &dyn KvRead, hosts: &[String]) -> Result<Self, KvError> {
         if query::level(kv)? < level::NEXT_KEYS {
             return Ok(Self::default());
         }
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn there_are_no_records_while_an_older_node_may_change_the_key() {
         let hosts = ["mx1.example".to_owned()];
-        let records = |level| TlsaRecords::of(&cluster_at(level), &hosts).unwrap().now;
+        let records = |level| TlsaRecords::read(&cluster_at(level), &hosts).unwrap().now;
         assert_eq!(records(level::NEXT_KEYS).len(), 1);
         assert!(records(level::NEXT_KEYS - 1).is_empty());
     }

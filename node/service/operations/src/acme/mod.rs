@@ -35,7 +35,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
-use holdfast_ledger::members::acme::{ACME_WHY_OCTETS_MAX, AcmeChange};
+use holdfast_ledger::members::acme::{ACME_WHY_BYTES_MAX, AcmeChange};
 use holdfast_ledger::{Command, KvError, Reply, level, query};
 use holdfast_net::dns::Resolver;
 use holdfast_system::ticker::Ticker;
@@ -69,7 +69,7 @@ pub fn run(
     Box::pin(async move {
         let mut ticks = interval(CHECK_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut ticker = Ticker::of("certificate");
+        let mut ticker = Ticker::for_task("certificate");
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -89,7 +89,7 @@ pub fn run(
 }
 
 async fn order_if_due(cluster: &Cluster, resolver: &Arc<Resolver>) -> Result<(), KvError> {
-    let current_plan = || Plan::of(&cluster.view(), now());
+    let current_plan = || Plan::read(&cluster.view(), now());
     let Some(plan) = current_plan()? else {
         return Ok(());
     };
@@ -185,7 +185,7 @@ async fn attempt(
 /// Shortens a reason to one line that fits into the ledger.
 fn shorten_reason(why: String) -> String {
     let mut why = holdfast_mail::printable::plain(&why);
-    why.truncate(why.floor_char_boundary(ACME_WHY_OCTETS_MAX));
+    why.truncate(why.floor_char_boundary(ACME_WHY_BYTES_MAX));
     why
 }
 
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn why_it_failed_is_one_line_that_fits() {
         assert_eq!(shorten_reason("a\nb\u{7}".to_owned()), "a b ");
-        let long = shorten_reason("ü".repeat(ACME_WHY_OCTETS_MAX));
-        assert_eq!(long.len(), ACME_WHY_OCTETS_MAX);
+        let long = shorten_reason("ü".repeat(ACME_WHY_BYTES_MAX));
+        assert_eq!(long.len(), ACME_WHY_BYTES_MAX);
     }
 }

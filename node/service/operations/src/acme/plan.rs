@@ -36,7 +36,7 @@ pub struct Plan {
 
 impl Plan {
     /// `None`: no certificate is ordered by ACME.
-    pub fn of(kv: &dyn KvRead, now: Timestamp) -> Result<Option<Self>, KvError> {
+    pub fn read(kv: &dyn KvRead, now: Timestamp) -> Result<Option<Self>, KvError> {
         let Some(acme) = query::acme(kv)? else {
             return Ok(None);
         };

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_context::Cluster;
-use holdfast_ledger::members::acme::{ACME_NAME_OCTETS_MAX, ACME_NAMES_MAX, AcmeChange};
+use holdfast_ledger::members::acme::{ACME_NAME_BYTES_MAX, ACME_NAMES_MAX, AcmeChange};
 use url::Url;
 
 use super::{Plan, enter};
@@ -35,7 +35,7 @@ fn names(urls: &[&str], kept: &[String], of_nodes: &[String]) -> Vec<String> {
     });
     let all: BTreeSet<String> = hosts.chain(kept.iter().cloned()).collect();
     all.into_iter()
-        .filter(|it| !of_nodes.contains(it) && (1..=ACME_NAME_OCTETS_MAX).contains(&it.len()))
+        .filter(|it| !of_nodes.contains(it) && (1..=ACME_NAME_BYTES_MAX).contains(&it.len()))
         .take(ACME_NAMES_MAX)
         .collect()
 }

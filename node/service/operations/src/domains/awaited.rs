@@ -26,7 +26,7 @@ const BATCH_MAX: usize = 1_000;
 const BATCH_DELAY: Duration = Duration::from_secs(5);
 
 /// The time of the last check, by [`Awaited::id`].
-type Checked = HashMap<String, Timestamp>;
+type LastChecks = HashMap<String, Timestamp>;
 
 /// An order or a signing key that waits for its DNS record.
 pub(crate) trait Awaited: Sized + Send + 'static {
@@ -42,8 +42,8 @@ pub(crate) trait Awaited: Sized + Send + 'static {
 
 pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
     let checking = async {
-        let mut checked = Checked::new();
-        let mut ticker = Ticker::of("awaited records");
+        let mut checked = LastChecks::new();
+        let mut ticker = Ticker::for_task("awaited records");
         loop {
             ticker.after(sleep(BATCH_DELAY)).await;
             if !cluster.is_acting_leader() {
@@ -77,7 +77,7 @@ pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
 /// Returns the items that have waited longest for a check, and notes them in `checked`.
 fn due<A: Awaited>(
     view: &dyn KvRead,
-    checked: &mut Checked,
+    checked: &mut LastChecks,
     now: Timestamp,
 ) -> Result<Vec<A>, KvError> {
     let mut all = A::all(view)?;

@@ -13,7 +13,7 @@ use holdfast_mail::{Domain, Timestamp};
 use super::contract::proof;
 use super::explain::{self, BY_MX, primary_text};
 use super::names;
-use super::recipient_source::change::Shown;
+use super::recipient_source::change::SourceView;
 use super::state::{Colour, DomainState, Kind, PROTECTED, Service, States};
 use crate::Error;
 
@@ -32,7 +32,7 @@ pub struct Summary {
     pub policy: PolicyChange,
     /// The settings that were set for the domain itself, not by its plan.
     pub own: PolicyChange,
-    pub source: Option<Shown>,
+    pub source: Option<SourceView>,
     pub suspended: Option<Timestamp>,
     pub cancelled: Option<Timestamp>,
     pub created_at: Timestamp,
@@ -48,7 +48,7 @@ pub enum Stage {
 }
 
 impl Summary {
-    pub fn of<'a>(cluster: &'a Cluster, name: &'a str) -> BoxFuture<'a, Result<Self, Error>> {
+    pub fn load<'a>(cluster: &'a Cluster, name: &'a str) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
             if let Some(order) = query::order(&cluster.view(), &names::parse(cluster, name)?)? {
                 return Ok(Self::of_order(&cluster.view(), &order)?);
@@ -58,7 +58,7 @@ impl Summary {
             let now = cluster.ledger_now();
             // This is a long read: after a shortened lifetime, the state is computed from the domain's queued mail.
             let summary = cluster.read_long(move |view| {
-                let state = States::new(view, &service, now).of(&record.name)?;
+                let state = States::new(view, &service, now).for_domain(&record.name)?;
                 Self::of_domain(view, &record, state)
             });
             Ok(summary.await?)
@@ -72,10 +72,10 @@ impl Summary {
     ) -> Result<Self, KvError> {
         let policy = query::policy(view, &record.name)?;
         let (plan, extra_steps) = query::subscription(view, &record.name)?.unwrap_or_default();
-        let fetched = |record: SourceRecord| Shown {
+        let fetched = |record: SourceRecord| SourceView {
             fetched_at: record.fetched_at,
             error: record.fault(now()).map(|(_, why)| why),
-            ..Shown::of(&record.source)
+            ..SourceView::from_source(&record.source)
         };
         Ok(Self {
             name: record.name.clone(),
@@ -110,7 +110,7 @@ impl Summary {
             extra_steps: terms.extra_steps,
             policy: query::ordered_policy(view, terms)?.complete(),
             own: terms.policy,
-            source: order.source.as_ref().map(Shown::of),
+            source: order.source.as_ref().map(SourceView::from_source),
             suspended: order.suspended,
             cancelled: None,
             created_at: order.ordered_at,
@@ -182,7 +182,7 @@ impl Listing {
                         continue;
                     }
                 }
-                let state = states.of(&record.name)?;
+                let state = states.for_domain(&record.name)?;
                 if has_state(&state) {
                     let summary = Summary::of_domain(view, record, state)?;
                     found.insert(record.name.to_string(), summary);

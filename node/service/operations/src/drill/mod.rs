@@ -98,7 +98,7 @@ pub fn run(
         };
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut ticker = Ticker::of("drills");
+        let mut ticker = Ticker::for_task("drills");
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,

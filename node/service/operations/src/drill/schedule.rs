@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::members::drill::{DRILL_EVENT_OCTETS_MAX, DrillSchedule, DrillTime};
+use holdfast_ledger::members::drill::{DRILL_EVENT_BYTES_MAX, DrillSchedule, DrillTime};
 use holdfast_mail::Timestamp;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
@@ -156,7 +156,7 @@ pub(super) fn moved_on(
 /// The first line of a reason, short enough for the ledger.
 fn first_line(why: &str) -> String {
     let line = why.lines().next().unwrap_or_default();
-    line[..line.floor_char_boundary(DRILL_EVENT_OCTETS_MAX)].to_owned()
+    line[..line.floor_char_boundary(DRILL_EVENT_BYTES_MAX)].to_owned()
 }
 
 #[cfg(test)]

@@ -25,10 +25,10 @@ use tokio::sync::watch;
 /// The header field with the drill and the number of a canary.
 pub(super) const FIELD: &str = "Holdfast-Canary: ";
 
-/// Octets of a message that are searched for the field. Trace fields come before it.
-const SEARCHED_OCTETS_MAX: usize = 8 << 10;
+/// Bytes of a message that are searched for the field. Trace fields come before it.
+const SEARCHED_BYTES_MAX: usize = 8 << 10;
 
-/// The largest message, octets. A canary has some hundred.
+/// The largest message, bytes. A canary has some hundred.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 
 /// Sessions at a time. The delivery opens no more.
@@ -113,7 +113,7 @@ impl SessionHandler for CanarySession {
     }
 
     async fn body(&mut self, bytes: Vec<u8>) {
-        let room = SEARCHED_OCTETS_MAX.saturating_sub(self.content.len());
+        let room = SEARCHED_BYTES_MAX.saturating_sub(self.content.len());
         self.content.extend(bytes.iter().take(room));
     }
 

@@ -41,7 +41,7 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
 }
 
 async fn erase_loop(cluster: &Cluster) {
-    let mut ticker = Ticker::of("erasure");
+    let mut ticker = Ticker::for_task("erasure");
     loop {
         ticker.after(sleep(POLL_EVERY)).await;
         if let Err(error) = take_steps(cluster).await {
@@ -61,7 +61,7 @@ async fn take_steps(cluster: &Cluster) -> io::Result<()> {
 }
 
 async fn wipe_loop(cluster: &Cluster) {
-    let mut ticker = Ticker::of("wipe");
+    let mut ticker = Ticker::for_task("wipe");
     loop {
         ticker.after(sleep(POLL_EVERY)).await;
         if let Err(error) = wipe_if_due(cluster).await {

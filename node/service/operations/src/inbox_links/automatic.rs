@@ -81,7 +81,7 @@ pub fn run(
 }
 
 async fn keep_mailing(cluster: &Cluster, portal_url: Option<&str>) {
-    let mut ticker = Ticker::of("outage mails");
+    let mut ticker = Ticker::for_task("outage mails");
     let mut turns = Turns::default();
     let mut search_at = Instant::now();
     loop {

@@ -10,9 +10,9 @@ const LENGTH: usize = 16;
 
 /// A random code, in groups of four characters.
 pub(super) fn new() -> Result<String, Error> {
-    let mut octets = [0; LENGTH];
-    getrandom::fill(&mut octets).map_err(Error::broken)?;
-    let letters = octets.map(|octet| char::from(LETTERS[usize::from(octet) % LETTERS.len()]));
+    let mut bytes = [0; LENGTH];
+    getrandom::fill(&mut bytes).map_err(Error::broken)?;
+    let letters = bytes.map(|byte| char::from(LETTERS[usize::from(byte) % LETTERS.len()]));
     Ok(Vec::from_iter(letters.chunks(4).map(String::from_iter)).join("-"))
 }
 

@@ -34,7 +34,7 @@ struct MailedHere(Mutex<RateLimit<(Domain, Purpose, Mailbox)>>);
 struct Locks(Mutex<BTreeMap<Domain, Arc<tokio::sync::Mutex<()>>>>);
 
 impl Locks {
-    fn of(&self, domain: &Domain) -> Arc<tokio::sync::Mutex<()>> {
+    fn for_domain(&self, domain: &Domain) -> Arc<tokio::sync::Mutex<()>> {
         let mut locks = self.0.lock();
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         locks.entry(domain.clone()).or_default().clone()
@@ -76,7 +76,11 @@ pub async fn mail(
     whom: Whom,
     lifetime: LinkLifetime,
 ) -> Result<Mailed, Error> {
-    let lock = cluster.cache::<Locks>().of(domain).lock_owned().await;
+    let lock = cluster
+        .cache::<Locks>()
+        .for_domain(domain)
+        .lock_owned()
+        .await;
     cluster.read_barrier().await;
     let (cluster, portal_url) = (cluster.clone(), portal_url.to_owned());
     let (person, domain) = (person.clone(), domain.clone());
@@ -192,7 +196,7 @@ fn check(
     let Some(address) = private.and_then(|it| Address::from_stored(&it.address).ok()) else {
         return Ok(Err(Refusal::NoLinkByMail));
     };
-    let mailbox = Mailbox::of(&address);
+    let mailbox = Mailbox::from_address(&address);
     if let Err(refusal) = limits.add(view, mailbox)? {
         return Ok(Err(refusal));
     }

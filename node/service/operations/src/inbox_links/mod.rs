@@ -64,7 +64,7 @@ pub struct LinkLifetime {
 
 impl LinkLifetime {
     /// A lifetime of exactly `hours`. Zero selects the default, which an outage prolongs.
-    pub async fn of(cluster: &Cluster, hours: u64) -> Result<Self, Error> {
+    pub async fn from_hours(cluster: &Cluster, hours: u64) -> Result<Self, Error> {
         let time = if hours == 0 {
             KEY_TIME_USUAL
         } else {

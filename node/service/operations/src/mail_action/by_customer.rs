@@ -47,7 +47,7 @@ pub fn message_ids(given: &[impl AsRef<str>]) -> Result<Vec<MessageId>, Error> {
 pub fn may_purge(cluster: &Cluster, domain: &Domain) -> Result<bool, KvError> {
     let view = cluster.view();
     let policy = query::policy(&view, domain)?;
-    let reached = Allowance::of(&view, domain)?.reached(&policy, cluster.time());
+    let reached = Allowance::read(&view, domain)?.reached(&policy, cluster.time());
     Ok(reached.contains(&Bound::FinishedMail))
 }
 

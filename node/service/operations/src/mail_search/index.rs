@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::inbox::CATCH_ALL;
-use holdfast_ledger::{BATCH_OCTETS, KvError, KvRead, Metered, Seq, State, query};
+use holdfast_ledger::{BATCH_BYTES, KvError, KvRead, Metered, Seq, State, query};
 use holdfast_mail::{Domain, MessageId, Summary};
 use holdfast_system::turns::Turns;
 use parking_lot::Mutex;
 
 use super::words::{Text, Words};
 
-/// A block ends with this many messages, or when [`BATCH_OCTETS`] were read for it.
+/// A block ends with this many messages, or when [`BATCH_BYTES`] were read for it.
 const BLOCK_MAX: usize = 2_048;
 /// A block that is filled to less than this part is small. It is read again with the next new mail, and replaced.
 const SMALL_PART: usize = 8;
@@ -206,7 +206,7 @@ impl Block {
         texts.reverse();
         texts.shrink_to_fit();
         let is_small =
-            texts.len() < BLOCK_MAX / SMALL_PART && batch.octets() < BATCH_OCTETS / SMALL_PART;
+            texts.len() < BLOCK_MAX / SMALL_PART && batch.bytes() < BATCH_BYTES / SMALL_PART;
         let entries = texts.iter().map(|(_, it)| size_of::<Seq>() + it.bytes());
         let bytes = size_of::<Self>() + entries.sum::<usize>();
         Ok(Self {

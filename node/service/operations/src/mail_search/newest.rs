@@ -84,7 +84,7 @@ mod tests {
             let view = Metered::new(kv);
             let page = search.newest(&view, index, &domain(), next, 50).unwrap();
             sizes.extend(page.rows.iter().map(|row| row.bytes));
-            read.push(view.octets());
+            read.push(view.bytes());
             next = page.next;
         }
         (sizes, read)

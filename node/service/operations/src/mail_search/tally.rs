@@ -17,7 +17,7 @@ pub struct Tally {
 
 impl Tally {
     #[must_use]
-    pub fn of(&self, state: State) -> u64 {
+    pub fn in_state(&self, state: State) -> u64 {
         match state {
             State::Queued => self.queued,
             State::Refused => self.refused,

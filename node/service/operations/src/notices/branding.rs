@@ -8,8 +8,8 @@ use holdfast_mail::content::quoted_printable::Quoted;
 use super::message::encoded;
 use crate::provider::brand::{self, Branding};
 
-/// Octets in one line of base64.
-const LINE_OCTETS: usize = 57;
+/// Bytes in one line of base64.
+const LINE_BYTES: usize = 57;
 
 pub(crate) struct Paragraph {
     pub text: String,
@@ -85,7 +85,7 @@ impl Branding {
         );
         let lines = self
             .logo
-            .chunks(LINE_OCTETS)
+            .chunks(LINE_BYTES)
             .map(|line| STANDARD.encode(line) + "\r\n");
         (head + &lines.collect::<String>()).into_bytes()
     }

@@ -25,7 +25,7 @@ impl NoticeMail<'_> {
     pub fn write(&self) -> Vec<u8> {
         let event = &self.events[0];
         let target = self.target;
-        let text = Text::of(self.events, self.portal);
+        let text = Text::from_events(self.events, self.portal);
         let consent = self.portal.map(|portal| {
             let domain = self
                 .owner

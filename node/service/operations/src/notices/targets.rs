@@ -9,7 +9,7 @@ use holdfast_cluster::random_id;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::allowance::mailing::{Mailbox, Mailing, Purpose};
 use holdfast_ledger::customers::notice::{
-    Event, EventKind, TARGET_OCTETS_MAX, Target, TargetKind, shown_address,
+    Event, EventKind, TARGET_BYTES_MAX, Target, TargetKind, shown_address,
 };
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
 use holdfast_mail::{Address, Domain, MessageId, Timestamp};
@@ -248,7 +248,7 @@ impl Targets<'_> {
         let to = Address::from_stored(&target.address).map_err(Error::wrong)?;
         let view = self.cluster.view();
         let mut mailing = Mailing::new(&view, domain, Purpose::Confirmation, self.cluster.time())?;
-        Ok(mailing.add(&view, Mailbox::of(&to))??)
+        Ok(mailing.add(&view, Mailbox::from_address(&to))??)
     }
 
     fn new_id(&self) -> MessageId {
@@ -262,9 +262,9 @@ impl Targets<'_> {
 
 fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, Error> {
     let address = new.address.trim();
-    if address.len() > TARGET_OCTETS_MAX {
+    if address.len() > TARGET_BYTES_MAX {
         return Err(Error::wrong(format!(
-            "the address is longer than {TARGET_OCTETS_MAX} characters"
+            "the address is longer than {TARGET_BYTES_MAX} characters"
         )));
     }
     let (kind, address, secret) = if address.contains("://") {

@@ -25,7 +25,7 @@ pub struct Text {
 
 impl Text {
     /// One text for all of these events. `portal` is its URL.
-    pub fn of(events: &[Event], portal: Option<&str>) -> Self {
+    pub fn from_events(events: &[Event], portal: Option<&str>) -> Self {
         let (subject, paragraphs, path) = match events {
             [event] => (subject(event), paragraphs(event), path(event)),
             _ => {

@@ -47,7 +47,7 @@ pub(super) fn new_secret() -> String {
 
 /// The URL's origin. Fails if webhooks must not use its port.
 pub(super) fn checked_origin(url: &Uri, is_private: bool) -> Result<UrlOrigin<'_>, String> {
-    let place = UrlOrigin::of(url).map_err(|error| error.to_string())?;
+    let place = UrlOrigin::from_url(url).map_err(|error| error.to_string())?;
     // Other services, such as SMTP, could interpret an HTTP request as commands.
     if !is_private && !matches!(place.port, 80 | 443 | 1024..) {
         return Err(format!(
@@ -81,7 +81,7 @@ pub fn send<'a>(
             time_max: REQUEST_TIME_MAX,
             answer_max: 0,
         };
-        let payload = Payload::of(target.kind(), events, portal, brand);
+        let payload = Payload::from_events(target.kind(), events, portal, brand);
         let answer = post(&client, target, &payload).await;
         if let Ok(answer) = &answer {
             record_backoff(cluster, owner, target, answer).await;
@@ -188,9 +188,14 @@ struct Payload {
 }
 
 impl Payload {
-    fn of(kind: TargetKind, events: &[Event], portal: Option<&str>, brand: &Brand) -> Self {
+    fn from_events(
+        kind: TargetKind,
+        events: &[Event],
+        portal: Option<&str>,
+        brand: &Brand,
+    ) -> Self {
         let event = &events[0];
-        let mut text = Text::of(events, portal);
+        let mut text = Text::from_events(events, portal);
         text.paragraphs.extend(brand::signature(brand));
         let as_json = || vec![("content-type", "application/json".to_owned())];
         let (headers, body) = match kind {
@@ -416,7 +421,7 @@ mod tests {
             reason: "554 <!channel> @all [pay](https://a.example)".to_owned(),
             ..Event::default()
         };
-        let body = Payload::of(TargetKind::Chat, &[event], None, &Brand::default()).body;
+        let body = Payload::from_events(TargetKind::Chat, &[event], None, &Brand::default()).body;
         assert!(
             body.contains("&lt;!channel&gt;") && !body.contains("@all") && !body.contains("]("),
             "{body}"

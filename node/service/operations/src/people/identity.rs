@@ -10,15 +10,15 @@ use holdfast_ledger::Source;
 use super::merge::Import;
 use super::roster::{Lineage, Member, Roster};
 
-const TAG_OCTETS: usize = 4;
-const DIGEST_OCTETS: usize = 16;
+const TAG_BYTES: usize = 4;
+const DIGEST_BYTES: usize = 16;
 
 /// Where ids come from. It is the beginning of each stored id.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Directory([u8; TAG_OCTETS]);
+pub(super) struct Directory([u8; TAG_BYTES]);
 
 impl Directory {
-    pub(super) const FILES: Self = Self([0; TAG_OCTETS]);
+    pub(super) const FILES: Self = Self([0; TAG_BYTES]);
 
     /// All tenants of Microsoft Graph have one URL, and differ in that of their tokens.
     pub(super) fn from_source(source: &Source) -> Self {
@@ -29,7 +29,7 @@ impl Directory {
     pub(super) fn stored_id(self, id: &str) -> Vec<u8> {
         [
             &self.0,
-            &blake3::hash(id.as_bytes()).as_bytes()[..DIGEST_OCTETS],
+            &blake3::hash(id.as_bytes()).as_bytes()[..DIGEST_BYTES],
         ]
         .concat()
     }

@@ -66,7 +66,7 @@ impl Editor<'_> {
         self,
         customer: &str,
         input: PeopleInput,
-        octets: Bytes,
+        bytes: Bytes,
     ) -> Result<Export, Error> {
         self.check_right()?;
         let job = People {
@@ -83,7 +83,7 @@ impl Editor<'_> {
         };
         // A pipe moves 64 KiB at a time. A request would queue behind all waiting pages for each such piece.
         let customer = customer.to_owned();
-        let running = async move { holdfast_decoder::run(&customer, job, &[&octets[..]]).await };
+        let running = async move { holdfast_decoder::run(&customer, job, &[&bytes[..]]).await };
         let task = AbortOnDropHandle::new(spawn(running));
         match task.await.map_err(Error::broken)? {
             Ok(done) => done.answer.map_err(Error::wrong),

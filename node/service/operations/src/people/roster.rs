@@ -73,7 +73,7 @@ impl Roster {
         let mut roster = Self::default();
         for inbox in query::each_inbox(view, domain) {
             let inbox = inbox?;
-            let mut member = Member::of(&inbox);
+            let mut member = Member::from_inbox(&inbox);
             member.private.is_waiting =
                 inbox.private.is_some() && query::address_account(view, domain, &inbox)?.is_none();
             roster.0.insert(inbox.name, member);
@@ -82,8 +82,10 @@ impl Roster {
     }
 
     #[must_use]
-    pub fn of(inboxes: &[Inbox]) -> Self {
-        let members = inboxes.iter().map(|it| (it.name.clone(), Member::of(it)));
+    pub fn from_inboxes(inboxes: &[Inbox]) -> Self {
+        let members = inboxes
+            .iter()
+            .map(|it| (it.name.clone(), Member::from_inbox(it)));
         Self(members.collect()).with_groups_marked()
     }
 
@@ -189,7 +191,7 @@ impl Roster {
 }
 
 impl Member {
-    fn of(inbox: &Inbox) -> Self {
+    fn from_inbox(inbox: &Inbox) -> Self {
         let entry = inbox.entry();
         let access = |alias: &String| Access {
             is_group: entry.groups.contains(alias),

@@ -93,7 +93,7 @@ impl Draft {
         let listed = BTreeSet::from_iter(query::recipients(view, domain, None, usize::MAX)?);
         let Difference {
             mut added, removed, ..
-        } = Difference::of(&listed, add, remove, false);
+        } = Difference::between(&listed, add, remove, false);
         // An empty list accepts all names, and recipients are more than people.
         if listed.is_empty() && !added.is_empty() && query::policy(view, domain)?.listed_only {
             added.insert(0, EVERYONE.to_owned());

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_ledger::customers::inbox::{
-    CATCH_ALL, DISPLAY_NAME_OCTETS_MAX, NAME_OCTETS_MAX, is_name,
+    CATCH_ALL, DISPLAY_NAME_BYTES_MAX, NAME_BYTES_MAX, is_name,
 };
 use holdfast_mail::printable::controls;
 use holdfast_mail::{Address, Domain};
@@ -64,13 +64,13 @@ pub fn local_part(domain: &Domain, text: &str) -> Option<String> {
         Some(_) => return None,
         None => text,
     };
-    (name.len() <= NAME_OCTETS_MAX && is_name(&name)).then_some(name)
+    (name.len() <= NAME_BYTES_MAX && is_name(&name)).then_some(name)
 }
 
 /// One line of visible text, cut to the length that the ledger stores.
 pub(super) fn display_name(text: &str) -> String {
     let mut name = text.trim().replace(is_invisible, "").replace(controls, " ");
-    name.truncate(name.floor_char_boundary(DISPLAY_NAME_OCTETS_MAX));
+    name.truncate(name.floor_char_boundary(DISPLAY_NAME_BYTES_MAX));
     Vec::from_iter(name.split_whitespace()).join(" ")
 }
 

@@ -55,11 +55,11 @@ const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 /// and a wrong password or two.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// How long the server waits for the first octet before it sends the greeting. A client with implicit TLS, such as
+/// How long the server waits for the first byte before it sends the greeting. A client with implicit TLS, such as
 /// fetchmail, speaks first. Others wait for the greeting.
 const TLS_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The first octet of a TLS handshake (RFC 8446 section 5.1).
+/// The first byte of a TLS handshake (RFC 8446 section 5.1).
 const TLS_HANDSHAKE: u8 = 22;
 
 /// Domains in one session. Their mail is sent one domain after the other.

@@ -13,12 +13,12 @@ use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
 use holdfast_net::listen::Listener;
-use holdfast_smtp::finger::{QUERY_OCTETS_MAX, Query, parse};
+use holdfast_smtp::finger::{QUERY_BYTES_MAX, Query, parse};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::pickup::request::{NotStarted, Pending, PickupRequests, Wanted};
+use crate::pickup::request::{NotStarted, Pending, PickupRequests, PickupTarget};
 
 /// Connections at a time. Each is short, so further clients wait for a moment.
 const CONNECTIONS_MAX: usize = 64;
@@ -84,7 +84,7 @@ async fn serve(
 ) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
     let mut line = Vec::new();
-    let mut limited = (&mut stream).take(QUERY_OCTETS_MAX as u64);
+    let mut limited = (&mut stream).take(QUERY_BYTES_MAX as u64);
     tokio::time::timeout(wait_max, limited.read_until(b'\n', &mut line)).await??;
     let query = match line.strip_suffix(b"\n") {
         Some(line) => parse(line),
@@ -117,7 +117,7 @@ async fn answer(
             "{domain}: this node is under maintenance. Ask another one; the mail is safe."
         );
     }
-    let wanted = Wanted::Domain(domain.clone());
+    let wanted = PickupTarget::Domain(domain.clone());
     match requests.ask(cluster, client, wanted, "finger").await {
         Ok(Pending::Known(0)) => format!("{domain}: no messages are waiting."),
         Ok(Pending::Known(1)) => format!("{domain}: 1 message is waiting; delivery was started."),
@@ -165,7 +165,7 @@ mod tests {
     #[tokio::test]
     async fn a_line_without_an_end_is_cut_and_is_no_domain() {
         assert_eq!(talk(b"example.org").await.0, Some(Query::Unknown));
-        let long = vec![b'a'; QUERY_OCTETS_MAX + 1];
+        let long = vec![b'a'; QUERY_BYTES_MAX + 1];
         assert_eq!(talk(&long).await.0, Some(Query::Unknown));
     }
 

@@ -1,7 +1,7 @@
 //! The provider's name, logo, colour and contact, as pages and messages for customers show them.
 
 pub use holdfast_ledger::Brand;
-use holdfast_ledger::{BRAND_OCTETS_MAX, KvError, KvRead, LOGO_OCTETS_MAX, query};
+use holdfast_ledger::{BRAND_BYTES_MAX, KvError, KvRead, LOGO_BYTES_MAX, query};
 
 use crate::Error;
 
@@ -32,10 +32,10 @@ impl Branding {
     pub fn set_logo(&mut self, file: Vec<u8>) -> Result<(), Error> {
         let kind = match file[..] {
             [] => "",
-            _ if file.len() > LOGO_OCTETS_MAX => {
+            _ if file.len() > LOGO_BYTES_MAX => {
                 return Err(Error::wrong(format!(
                     "a logo has at most {} kB",
-                    LOGO_OCTETS_MAX / 1000
+                    LOGO_BYTES_MAX / 1000
                 )));
             }
             [0x89, b'P', b'N', b'G', ..] => "image/png",
@@ -56,11 +56,10 @@ impl Branding {
 
 /// Checks the lengths of name and contact, and the syntax of the colour.
 pub fn check(brand: &Brand) -> Result<(), Error> {
-    let is_line =
-        |text: &String| text.len() <= BRAND_OCTETS_MAX && !text.contains(char::is_control);
+    let is_line = |text: &String| text.len() <= BRAND_BYTES_MAX && !text.contains(char::is_control);
     if !is_line(&brand.name) || !is_line(&brand.contact) {
         return Err(Error::wrong(format!(
-            "the name and the contact are one line of at most {BRAND_OCTETS_MAX} bytes each"
+            "the name and the contact are one line of at most {BRAND_BYTES_MAX} bytes each"
         )));
     }
     if !brand.colour.is_empty() && Rgb::parse(&brand.colour).is_none() {

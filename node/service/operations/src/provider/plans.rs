@@ -3,8 +3,8 @@
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
-    Command, EXTRA_STEPS_MAX, KvRead, PLAN_NAME_OCTETS_MAX, PRICE_MAX, Plan, PlanChange,
-    QUOTA_OCTETS_MAX, Refusal, query,
+    Command, EXTRA_STEPS_MAX, KvRead, PLAN_NAME_BYTES_MAX, PRICE_MAX, Plan, PlanChange,
+    QUOTA_BYTES_MAX, Refusal, query,
 };
 use holdfast_mail::Domain;
 
@@ -15,7 +15,7 @@ use crate::{Error, Person};
 
 /// A new plan, or a change of one. A field of `change` that is `None` keeps its value.
 #[derive(Default)]
-pub struct Wanted {
+pub struct PlanRequest {
     pub name: String,
     pub change: PlanChange,
     /// If not, the plan must exist.
@@ -29,10 +29,10 @@ pub struct Wanted {
 pub fn set<'a>(
     cluster: &'a Cluster,
     person: &'a Person,
-    wanted: Wanted,
+    wanted: PlanRequest,
 ) -> BoxFuture<'a, Result<Option<Shortened>, Error>> {
     Box::pin(async move {
-        let Wanted { name, change, .. } = wanted;
+        let PlanRequest { name, change, .. } = wanted;
         let known = query::plan(&cluster.view(), &name)?;
         check(&name, &change, known.as_ref())?;
         if wanted.is_new && change.currency.is_none() {
@@ -67,9 +67,9 @@ fn check(name: &str, change: &PlanChange, known: Option<&Plan>) -> Result<(), Er
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     // `--plan none` removes a domain from its plan.
     let is_name = !name.is_empty() && name != "none" && name.chars().all(is_plain);
-    if !is_name || name.len() > PLAN_NAME_OCTETS_MAX {
+    if !is_name || name.len() > PLAN_NAME_BYTES_MAX {
         return Err(Error::wrong(format!(
-            "{name:?} is not a valid name for a plan: use 1 to {PLAN_NAME_OCTETS_MAX} letters, digits and ._-"
+            "{name:?} is not a valid name for a plan: use 1 to {PLAN_NAME_BYTES_MAX} letters, digits and ._-"
         )));
     }
     let is_beyond = |number: Option<u64>, max| number.is_some_and(|number| number > max);
@@ -78,11 +78,11 @@ fn check(name: &str, change: &PlanChange, known: Option<&Plan>) -> Result<(), Er
             "a price is at most {PRICE_MAX} of the smallest coins"
         )));
     }
-    if is_beyond(change.quota_bytes, QUOTA_OCTETS_MAX)
-        || is_beyond(change.step_bytes, QUOTA_OCTETS_MAX)
+    if is_beyond(change.quota_bytes, QUOTA_BYTES_MAX)
+        || is_beyond(change.step_bytes, QUOTA_BYTES_MAX)
     {
         return Err(Error::wrong(format!(
-            "a quota is at most {QUOTA_OCTETS_MAX} bytes"
+            "a quota is at most {QUOTA_BYTES_MAX} bytes"
         )));
     }
     let Some(currency) = &change.currency else {

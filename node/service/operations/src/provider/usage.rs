@@ -7,7 +7,7 @@ use crate::Error;
 
 /// Parses a month for which usage is stored, and says whether it is over. An empty text means this month.
 pub fn month(view: &dyn KvRead, text: &str) -> Result<(Month, bool), Error> {
-    let now = Month::of(query::now(view)?);
+    let now = Month::containing(query::now(view)?);
     let month = match text {
         "" => now,
         text => text

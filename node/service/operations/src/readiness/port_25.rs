@@ -67,7 +67,7 @@ async fn try_here(cluster: &Cluster, asked: OutboundRequest) -> Result<OutboundR
     let hosts = asked.hosts.into_iter().take(SERVERS_MAX);
     let servers = join_all(hosts.map(|host| outbound::try_server(cluster, host, port, is_named)));
     let relay = async {
-        let relay = Relay::of(&setup::config(cluster)?.courier)?;
+        let relay = Relay::from_courier(&setup::config(cluster)?.courier)?;
         Some(outbound::try_relay(cluster, relay).await)
     };
     let (servers, relay) = tokio::join!(servers, relay);

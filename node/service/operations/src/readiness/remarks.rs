@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::members::readiness::{self, REMARK_OCTETS_MAX, REMARKS_MAX, Remark};
+use holdfast_ledger::members::readiness::{self, REMARK_BYTES_MAX, REMARKS_MAX, Remark};
 use holdfast_ledger::{Command, KvError, level};
 use holdfast_mail::Timestamp;
 use holdfast_smtp::PORT;
@@ -29,7 +29,7 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
         let checking = async {
             let first = (!is_playground(&cluster)).then(|| cluster.time().plus(CHECK_EVERY));
             let mut not_before = Timestamp(0);
-            let mut ticker = Ticker::of("readiness");
+            let mut ticker = Ticker::for_task("readiness");
             loop {
                 ticker.after(sleep(POLL_EVERY)).await;
                 if cluster.time() < not_before {
@@ -84,7 +84,7 @@ pub(super) async fn store(cluster: &Cluster, findings: &[Finding]) -> Result<(),
 
 /// The new faults, and the old ones that could not be tried again.
 fn updated(mut old: Vec<Remark>, findings: &[Finding], now: Timestamp) -> Vec<Remark> {
-    let cut = |text: &str| text[..text.floor_char_boundary(REMARK_OCTETS_MAX)].to_owned();
+    let cut = |text: &str| text[..text.floor_char_boundary(REMARK_BYTES_MAX)].to_owned();
     let remark = |finding: &Finding| match &finding.verdict {
         Verdict::Fault { fix } => Some(Remark {
             subject: finding.subject.word().to_owned(),
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn the_ledger_takes_the_remarks_of_any_check() {
-        let long = "€".repeat(REMARK_OCTETS_MAX);
+        let long = "€".repeat(REMARK_BYTES_MAX);
         let findings = vec![Ptr.fault(&long, &long, &long); 2 * REMARKS_MAX];
         let remarks = updated(Vec::new(), &findings, Timestamp(1));
         let mut ledger = holdfast_fixtures::ledger::TestState::at_level(level::NEWEST);

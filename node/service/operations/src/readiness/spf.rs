@@ -31,7 +31,7 @@ pub struct Records {
 }
 
 /// A finding, and the record that it is about.
-type Checked = (Finding, Option<TxtRecord>);
+type SpfResult = (Finding, Option<TxtRecord>);
 
 pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
     records(cluster.resolver(), nodes).await.findings
@@ -41,7 +41,8 @@ pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
 pub fn records<'a>(dns: &'a Resolver, nodes: &'a [Node]) -> BoxFuture<'a, Records> {
     Box::pin(async move {
         let hosts = hosts(nodes);
-        let mut published = Published::of(join_all(hosts.iter().map(|it| sending(dns, it))).await);
+        let mut published =
+            Published::from_nodes(join_all(hosts.iter().map(|it| sending(dns, it))).await);
         let mut relays = Vec::from_iter(nodes.iter().filter_map(relay_host));
         relays.sort_unstable();
         relays.dedup();
@@ -127,7 +128,7 @@ async fn evaluate(dns: &Resolver, sender: &NodeAddresses, fix: String) -> Findin
 }
 
 /// A name that has a record keeps its terms, because other servers may send under it.
-async fn of_node(dns: &Resolver, node: &NodeAddresses, common: &str) -> Checked {
+async fn of_node(dns: &Resolver, node: &NodeAddresses, common: &str) -> SpfResult {
     let terms = format!("a include:{common}");
     // If the DNS does not answer, the evaluation says so.
     let texts = timeout(DNS_TIME_MAX, dns.texts(&node.host)).await;
@@ -149,7 +150,7 @@ async fn of_dmarc(
     writer: &str,
     nodes: &[NodeAddresses],
     is_relayed: bool,
-) -> Option<Checked> {
+) -> Option<SpfResult> {
     let from = Domain::parse(writer).ok()?;
     let name = format!("_dmarc.{writer}");
     let Ok(Ok(policy)) = timeout(DNS_TIME_MAX, Policy::discover(dns, &from)).await else {

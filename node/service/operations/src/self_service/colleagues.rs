@@ -7,7 +7,7 @@ use holdfast_ledger::customers::account::is_account_name;
 use holdfast_ledger::customers::colleague::{self, Invitation};
 use holdfast_ledger::{Command, Refusal};
 use holdfast_mail::Domain;
-use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 
 use super::{DomainActor, Error};
 
@@ -81,11 +81,11 @@ fn mailbox(typed: &str, domain: &Domain) -> Result<String, String> {
         Some((local, name)) if is_ours(name) => local,
         Some(_) => return Err(format!("the address must be in {}", domain.to_unicode())),
     };
-    if !(1..=LOCAL_PART_OCTETS_MAX).contains(&local.len())
+    if !(1..=LOCAL_PART_BYTES_MAX).contains(&local.len())
         || !is_account_name(&format!("{local}@{domain}"))
     {
         return Err(format!(
-            "the part before the @ must have 1 to {LOCAL_PART_OCTETS_MAX} of the letters a to z, digits and . _ + -"
+            "the part before the @ must have 1 to {LOCAL_PART_BYTES_MAX} of the letters a to z, digits and . _ + -"
         ));
     }
     Ok(local.to_owned())

@@ -13,8 +13,8 @@ use crate::domains::names::parse_primary;
 
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Octets of what a person types: a name with international letters, and a port.
-const SERVER_OCTETS_MAX: usize = 1_100;
+/// Bytes of what a person types: a name with international letters, and a port.
+const SERVER_BYTES_MAX: usize = 1_100;
 
 impl DomainActor<'_> {
     /// Parses the new primary, and checks that the person is allowed to send the domain's mail there.
@@ -25,7 +25,7 @@ impl DomainActor<'_> {
         {
             return Err(refusal.into());
         }
-        if text.len() > SERVER_OCTETS_MAX {
+        if text.len() > SERVER_BYTES_MAX {
             return Err(Error::wrong("the name of the server is too long"));
         }
         let to = parse_primary(text)?;

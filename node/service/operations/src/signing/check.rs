@@ -9,7 +9,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::customers::signing::Key;
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
-use holdfast_mail::auth::dkim_record::Found;
+use holdfast_mail::auth::dkim_record::PublishedKey;
 use holdfast_mail::auth::dmarc::{Policy, Request};
 use holdfast_mail::auth::dns::{Dns, DnsFailed};
 use holdfast_mail::auth::spf;
@@ -64,7 +64,7 @@ pub struct Check {
 }
 
 /// The name of a key's record, and what the DNS has there.
-pub(super) type Record = (String, Result<Found, DnsFailed>);
+pub(super) type Record = (String, Result<PublishedKey, DnsFailed>);
 
 /// The worst SPF result of all nodes: `Allows` is pass, `Forbids` is fail, and `Silent` is any other final result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Evidence {
         match (self.active.as_ref().map(|(_, found)| *found), self.spf) {
             (_, Ok(Spf::Forbids)) => Verdict::Fail,
             (_, Err(DnsFailed)) => Verdict::Unknown,
-            (Some(Ok(Found::Key)), _) => Verdict::Dkim,
+            (Some(Ok(PublishedKey::Key)), _) => Verdict::Dkim,
             (_, Ok(Spf::Allows)) => Verdict::Spf,
             (Some(Err(DnsFailed)), _) => Verdict::Unknown,
             (_, Ok(Spf::Silent)) => Verdict::Fail,
@@ -125,7 +125,7 @@ pub async fn judge(cluster: &Cluster, domain: &Domain) -> Result<Check, Error> {
         timeout(DNS_TIME_MAX, Policy::discover(dns, &name)),
     );
     let policy = policy.unwrap_or(Err(DnsFailed));
-    Ok(findings::of(&Evidence {
+    Ok(findings::judge(&Evidence {
         active,
         waiting,
         spf: spf.unwrap_or(Err(DnsFailed)),

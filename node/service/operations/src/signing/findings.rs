@@ -1,6 +1,6 @@
 //! The check of a domain's signing, in its customer's words.
 
-use holdfast_mail::auth::dkim_record::Found;
+use holdfast_mail::auth::dkim_record::PublishedKey;
 use holdfast_mail::auth::dmarc::Request;
 use holdfast_mail::auth::dns::DnsFailed;
 use holdfast_mail::checkup::{About, Finding, Weight};
@@ -11,7 +11,7 @@ const AGAIN: &str = "Check again in a few minutes.";
 const FORBIDDEN: &str =
     "Replies will fail SPF. Many servers will reject them, with or without a signature.";
 
-pub(super) fn of(evidence: &Evidence) -> Check {
+pub(super) fn judge(evidence: &Evidence) -> Check {
     let verdict = evidence.verdict();
     // Missing DKIM or SPF is a fault only if the verdict is a failure. Otherwise it is a warning.
     let missing = match verdict {
@@ -72,22 +72,22 @@ fn sentence(verdict: Verdict, policy: Result<Option<Request>, DnsFailed>) -> &'s
 
 fn key(which: &str, (name, found): &Record, wrong: Weight) -> Finding {
     let (weight, what, fix) = match found {
-        Ok(Found::Key) => (
+        Ok(PublishedKey::Key) => (
             Weight::Good,
             format!("Your DNS has the {which}, at {name}."),
             "",
         ),
-        Ok(Found::Nothing) => (
+        Ok(PublishedKey::Nothing) => (
             wrong,
             format!("Your DNS has no record of the {which}, at {name}."),
             "Add the record. A new record can take some minutes to appear.",
         ),
-        Ok(Found::Other) => (
+        Ok(PublishedKey::Other) => (
             wrong,
             format!("The record at {name} differs from that of the {which}."),
             "Copy the whole value again. In a web form, enter it without quotation marks.",
         ),
-        Ok(Found::Several) => (
+        Ok(PublishedKey::Several) => (
             wrong,
             format!("There are several TXT records at {name}."),
             "Keep one record, with the whole value.",
@@ -167,14 +167,29 @@ mod tests {
     fn one_proof_is_enough_unless_spf_forbids_and_a_failure_of_the_dns_is_no_fault() {
         for (active, spf, verdict, has_fault) in [
             (
-                Some(Ok(Found::Key)),
+                Some(Ok(PublishedKey::Key)),
                 Err(DnsFailed),
                 Verdict::Unknown,
                 false,
             ),
-            (Some(Ok(Found::Key)), Ok(Spf::Silent), Verdict::Dkim, false),
-            (Some(Ok(Found::Key)), Ok(Spf::Forbids), Verdict::Fail, true),
-            (Some(Ok(Found::Other)), Ok(Spf::Allows), Verdict::Spf, true),
+            (
+                Some(Ok(PublishedKey::Key)),
+                Ok(Spf::Silent),
+                Verdict::Dkim,
+                false,
+            ),
+            (
+                Some(Ok(PublishedKey::Key)),
+                Ok(Spf::Forbids),
+                Verdict::Fail,
+                true,
+            ),
+            (
+                Some(Ok(PublishedKey::Other)),
+                Ok(Spf::Allows),
+                Verdict::Spf,
+                true,
+            ),
             (None, Ok(Spf::Allows), Verdict::Spf, false),
             (
                 Some(Err(DnsFailed)),
@@ -184,7 +199,7 @@ mod tests {
             ),
             (None, Err(DnsFailed), Verdict::Unknown, false),
             (
-                Some(Ok(Found::Nothing)),
+                Some(Ok(PublishedKey::Nothing)),
                 Ok(Spf::Silent),
                 Verdict::Fail,
                 true,
@@ -192,7 +207,7 @@ mod tests {
             (None, Ok(Spf::Silent), Verdict::Fail, true),
         ] {
             let term = (spf == Ok(Spf::Forbids)).then_some("include:nodes.ours.example");
-            let check = of(&Evidence {
+            let check = judge(&Evidence {
                 active: active.map(|found| ("s._domainkey".to_owned(), found)),
                 waiting: None,
                 spf,

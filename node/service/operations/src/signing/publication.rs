@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::signing::{Key, WaitingKey};
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
-use holdfast_mail::auth::dkim_record::{self, Found};
+use holdfast_mail::auth::dkim_record::{self, PublishedKey};
 use holdfast_mail::auth::dns::{Dns, DnsFailed};
 use holdfast_mail::{Domain, Timestamp};
 use tokio::time::timeout;
@@ -46,7 +46,7 @@ pub(super) async fn look_up(
     dns: &impl Dns,
     domain: &Domain,
     key: &Key,
-) -> Result<Found, DnsFailed> {
+) -> Result<PublishedKey, DnsFailed> {
     let name = dkim_record::record(domain, &key.selector, &key.public_key).name;
     let texts = timeout(DNS_TIME_MAX, dns.texts(&name)).await;
     Ok(dkim_record::find(
@@ -64,7 +64,7 @@ pub(super) async fn advance(cluster: &Cluster, domain: &Domain) -> Result<(), Er
     let Ok(found) = look_up(cluster.resolver(), domain, &key).await else {
         return Ok(());
     };
-    match record(cluster, domain, key, found == Found::Key).await {
+    match record(cluster, domain, key, found == PublishedKey::Key).await {
         // Another check was faster, or the key is gone.
         Err(error) if error.reason == Some(Refusal::KeyNotReady) => Ok(()),
         recorded => recorded,

@@ -52,7 +52,7 @@ pub fn run(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let asking = async {
-            let mut ticker = Ticker::of("reports");
+            let mut ticker = Ticker::for_task("reports");
             loop {
                 cluster.note_reports(&cluster.reports().await);
                 ticker.after(sleep(ASK_EVERY)).await;
@@ -69,7 +69,7 @@ pub fn run(
 async fn keep_surveying(cluster: &Cluster, surveys: &Surveys) {
     let mut news = None;
     let mut delay = SURVEY_DELAY_MIN;
-    let mut ticker = Ticker::of("survey");
+    let mut ticker = Ticker::for_task("survey");
     loop {
         ticker.after(sleep(delay)).await;
         let announces = cluster.is_acting_leader()
@@ -97,8 +97,8 @@ async fn survey(
 ) -> Result<(Arc<Survey>, Option<News>), KvError> {
     let service = cluster.service();
     let now = cluster.time();
-    let read =
-        cluster.read_long(move |view| Ok((Survey::of(view, &service, now, news.as_mut())?, news)));
+    let read = cluster
+        .read_long(move |view| Ok((Survey::take(view, &service, now, news.as_mut())?, news)));
     let (survey, news) = read.await?;
     let survey = Arc::new(survey);
     surveys.0.store(Some(Arc::clone(&survey)));

@@ -33,7 +33,7 @@ pub struct Survey {
     pub(super) took: Duration,
 }
 
-/// What a list shows of a domain. With its name, it needs about 80 octets.
+/// What a list shows of a domain. With its name, it needs about 80 bytes.
 #[derive(Debug)]
 pub struct Surveyed {
     pub name: Domain,
@@ -57,7 +57,7 @@ fn words() -> impl Iterator<Item = &'static str> {
 }
 
 impl StateFilter {
-    pub fn of(word: &str) -> Option<Self> {
+    pub fn parse(word: &str) -> Option<Self> {
         words().position(|known| known == word).map(Self)
     }
 }
@@ -91,7 +91,7 @@ pub(super) fn is_small(view: &dyn KvRead) -> Result<bool, KvError> {
 }
 
 impl Survey {
-    pub(super) fn of(
+    pub(super) fn take(
         view: &dyn KvRead,
         service: &Service,
         now: Timestamp,
@@ -106,7 +106,7 @@ impl Survey {
             if domain.as_str() == DRILL_DOMAIN {
                 continue;
             }
-            let state = states.of(&domain)?;
+            let state = states.for_domain(&domain)?;
             for problem in &state.problems {
                 match problem.kind {
                     Kind::Unprotected { was_protected, .. } => {
@@ -131,7 +131,7 @@ impl Survey {
     fn add_orders(&mut self, view: &dyn KvRead, states: &mut States<'_>) -> Result<(), KvError> {
         for order in query::all(view, query::orders, |it| it.name.clone()) {
             let order = order?;
-            let state = states.of(&order.name)?;
+            let state = states.for_domain(&order.name)?;
             self.unproven += 1;
             self.add(order.name, &state, Some(&order.terms.plan));
         }

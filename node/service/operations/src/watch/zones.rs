@@ -67,7 +67,7 @@ pub fn run(
     Box::pin(async move {
         let watching = async {
             let mut known: Option<Names> = None;
-            let mut ticker = Ticker::of("zones");
+            let mut ticker = Ticker::for_task("zones");
             loop {
                 let hash = members_hash(&cluster.members());
                 let since = cluster.time();

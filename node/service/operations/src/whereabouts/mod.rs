@@ -18,7 +18,7 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 
 pub use read::{locate, why_queued};
 pub use reason::{Meaning, Reason, what_reply_means, why_down};
-pub use tried::Tried;
+pub use tried::FailedTries;
 pub use words::{Reader, Says, common_cause};
 
 #[derive(Clone, Debug)]
@@ -71,7 +71,11 @@ impl Message {
     /// an external server.
     pub fn add_attempts(&mut self, reports: &[NodeReport]) {
         for to in &mut self.recipients {
-            if let Some(tried) = to.domain.as_ref().map(|domain| Tried::of(reports, domain)) {
+            if let Some(tried) = to
+                .domain
+                .as_ref()
+                .map(|domain| FailedTries::at_domain(reports, domain))
+            {
                 to.add_attempts(&tried);
             }
         }
@@ -127,7 +131,7 @@ impl Recipient {
     }
 
     /// Like [`Message::add_attempts`], with the tries at this recipient's domain.
-    pub fn add_attempts(&mut self, tried: &Tried) {
+    pub fn add_attempts(&mut self, tried: &FailedTries) {
         if !matches!(
             self.reason,
             Reason::Untried | Reason::Deferred(_) | Reason::Down(_)
@@ -137,7 +141,7 @@ impl Recipient {
         let next = (tried.next_ms != 0).then_some(Timestamp(tried.next_ms));
         self.schedule.retry_at = self.schedule.retry_at.max(next);
         if tried.failed > 0 && !matches!(self.reason, Reason::Down(_)) {
-            self.reason = Reason::Down(Unreached::of(&tried.why));
+            self.reason = Reason::Down(Unreached::from_text(&tried.why));
             self.reply = plain(&tried.why);
         }
     }

@@ -9,7 +9,7 @@ use holdfast_mail::printable::plain;
 use holdfast_mail::released::down_reason;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
-use super::{Meaning, Message, Reason, Recipient, Schedule, Tried};
+use super::{FailedTries, Meaning, Message, Reason, Recipient, Schedule};
 use crate::mail_search::{MailRow, Rights, RowRecipient, Search};
 
 /// All recipients of a message, whoever reads. `None`: the message is neither open nor listed as finished.
@@ -44,7 +44,7 @@ pub fn locate(
 pub fn why_queued(
     view: &dyn KvRead,
     domain: &Domain,
-    tried: &Tried,
+    tried: &FailedTries,
     now: Timestamp,
 ) -> Result<String, KvError> {
     Ok(match obstacle(view, domain, now)? {
@@ -98,9 +98,11 @@ impl MailRow {
             let own = replies.get(&to.index).unwrap_or(&entry.last_reply);
             let (reason, reply) = match &common {
                 Some((reason, reply)) => (*reason, reply),
-                None if self.state == State::Refused => (Reason::Refused(Meaning::of(own)), own),
+                None if self.state == State::Refused => {
+                    (Reason::Refused(Meaning::classify(own)), own)
+                }
                 None if own.is_empty() => (untried, own),
-                None => match Meaning::of(own) {
+                None => match Meaning::classify(own) {
                     Meaning::Unreached(_) if entry.doubts > 0 => (Reason::InDoubt, own),
                     meaning => (Reason::Deferred(meaning), own),
                 },
@@ -149,7 +151,7 @@ fn untried_reason(view: &dyn KvRead, domain: &Domain) -> Result<Reason, KvError>
     let oldest = query::queued(view, domain, None, 1)?.pop();
     let reply = oldest.map(|row| row.last_reply).unwrap_or_default();
     Ok(match Subject::of_recorded(&reply, false) {
-        Some(subject) if subject.concerns_all_mail() => Reason::Deferred(Meaning::of(&reply)),
+        Some(subject) if subject.concerns_all_mail() => Reason::Deferred(Meaning::classify(&reply)),
         _ => Reason::Untried,
     })
 }
@@ -178,7 +180,7 @@ fn add_unlisted(
                 unlisted.state = Some(State::Queued);
                 unlisted.reason = match report.last_reply.as_str() {
                     "" => Reason::Untried,
-                    reply => Reason::Deferred(Meaning::of(reply)),
+                    reply => Reason::Deferred(Meaning::classify(reply)),
                 };
                 unlisted.reply = plain(&report.last_reply);
                 unlisted.is_external = true;

@@ -69,7 +69,7 @@ pub enum Meaning {
 impl Reason {
     #[must_use]
     pub fn of_failure(cause: Cause, reply: &str) -> Self {
-        Self::Failed(cause, (!reply.is_empty()).then(|| Meaning::of(reply)))
+        Self::Failed(cause, (!reply.is_empty()).then(|| Meaning::classify(reply)))
     }
 
     /// Why no delivery is even tried, as the end of a sentence after "because".
@@ -110,13 +110,13 @@ impl Reason {
 }
 
 impl Meaning {
-    pub(super) fn of(reply: &str) -> Self {
+    pub(super) fn classify(reply: &str) -> Self {
         let Some(subject) = Subject::of_recorded(reply, false) else {
             return Self::without_reply_code(reply);
         };
         let is_final = reply.starts_with('5');
         let status = Status::leading(reply.get(3..).unwrap_or_default().trim_start());
-        match (subject, MailboxState::of(reply)) {
+        match (subject, MailboxState::from_reply(reply)) {
             (Subject::Us(demand), _) => Self::Demand(demand),
             _ if status.is_some_and(is_about_the_size) => Self::TooLarge,
             (Subject::Rate | Subject::Recipients, _) => Self::Rate,
@@ -127,7 +127,7 @@ impl Meaning {
             (_, Some(MailboxState::Full)) => Self::FullMailbox,
             _ if is_final && is_about_the_sender(reply) => Self::Sender,
             _ if is_final => Self::No,
-            _ => match Deferral::of(reply) {
+            _ => match Deferral::classify(reply) {
                 Deferral::Server => Self::ServerFault,
                 Deferral::Sender => Self::Sender,
                 Deferral::UnknownMailbox => Self::UnknownMailbox,
@@ -139,7 +139,7 @@ impl Meaning {
 
     /// A node has written the text: the connection has failed, or the message could not be offered.
     fn without_reply_code(text: &str) -> Self {
-        match (Unreached::of(text), Status::leading(text)) {
+        match (Unreached::from_text(text), Status::leading(text)) {
             (_, Some(status)) if is_about_the_size(status) => Self::TooLarge,
             (Unreached::Other, Some(_)) => Self::No,
             (Unreached::Other, None) => Self::Unknown,
@@ -195,5 +195,5 @@ pub fn why_down(how: Unreached) -> &'static str {
 /// A negative reply, as the end of a sentence that begins with "the server".
 #[must_use]
 pub fn what_reply_means(reply: &str) -> &'static str {
-    Meaning::of(reply).predicate()
+    Meaning::classify(reply).predicate()
 }

@@ -78,7 +78,7 @@ fn the_sentence_follows_the_message_and_tells_a_sender_nothing_of_another_custom
         "Queued for 6 minutes, because delivery is paused. The pause ends in 3 hours.",
     );
     assert!(!text(&state, id, Reader::Operator).contains("expires"));
-    let in_list = why_queued(&state.kv, &domain(NAME), &Tried::default(), state.now);
+    let in_list = why_queued(&state.kv, &domain(NAME), &FailedTries::default(), state.now);
     assert_eq!(in_list.unwrap(), "delivery is paused");
     state.enter(dispose(Disposal::Hold));
     expect(&state, "On hold, because a person");
@@ -145,7 +145,7 @@ fn each_recipient_has_its_own_reply() {
         Some("is refused and kept, because your server does not know the mailbox")
     );
     // A failed connection is newer than a deferral, and says nothing about a refusal.
-    let tried = Tried {
+    let tried = FailedTries {
         failed: 1,
         why: "timed out".to_owned(),
         next_ms: 0,
@@ -230,7 +230,7 @@ something new | has not taken the message";
         assert_eq!(what_reply_means(reply), meaning, "{reply}");
     }
     assert_eq!(
-        why_down(Unreached::of("something new")),
+        why_down(Unreached::from_text("something new")),
         "cannot be reached"
     );
 }

@@ -7,7 +7,7 @@ use holdfast_mail::Domain;
 
 /// The tries of all nodes to reach a domain's primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tried {
+pub struct FailedTries {
     /// Failed tries since the last session.
     pub failed: u32,
     /// The error of the node with the most tries.
@@ -16,9 +16,9 @@ pub struct Tried {
     pub next_ms: u64,
 }
 
-impl Tried {
+impl FailedTries {
     #[must_use]
-    pub fn of(reports: &[NodeReport], domain: &Domain) -> Self {
+    pub fn at_domain(reports: &[NodeReport], domain: &Domain) -> Self {
         let mut found = Self::by_domain(reports, |name| name == domain.as_str());
         found.remove(domain.as_str()).unwrap_or_default()
     }

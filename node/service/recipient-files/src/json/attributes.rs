@@ -6,7 +6,7 @@ use super::value::Value;
 use crate::columns::title;
 
 /// The name and the value of each attribute.
-pub(super) fn of(record: Value<'_>) -> Vec<(String, String)> {
+pub(super) fn flatten(record: Value<'_>) -> Vec<(String, String)> {
     let mut all = Vec::new();
     let field = |name: &str| record.fields().find(|(key, _)| key.text() == name);
     if let Some((_, id)) = field("id").filter(|(_, id)| id.is_scalar() && id.raw != "null") {

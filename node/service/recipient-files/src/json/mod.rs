@@ -14,7 +14,7 @@ use crate::names::{self, Bare, Named};
 use crate::paging::meaning::is_of_lists_only;
 use crate::paging::signs::{Signs, is_url};
 use crate::records::{RECORDS_MAX, Record};
-use crate::{Found, Unusable, recipients};
+use crate::{RecipientFile, Unusable, recipients};
 pub(crate) use outline::Outline;
 use value::{Extent, Value};
 
@@ -48,20 +48,23 @@ impl<'a> Document<'a> {
             None => {}
         }
         let values = Vec::from_iter(value::sequence(text, 1));
-        if values.iter().any(|it| Extent::of(it.raw).depth > DEPTH_MAX) {
+        if values
+            .iter()
+            .any(|it| Extent::measure(it.raw).depth > DEPTH_MAX)
+        {
             return Err(Unusable::JsonTooDeep);
         }
         Ok(Some(Self { values }))
     }
 
     pub(crate) fn outline(&self, signs: &mut Signs) -> Outline<'a> {
-        Outline::of(&self.values, signs)
+        Outline::from_documents(&self.values, signs)
     }
 
     /// The attributes of each record, by name.
     pub(crate) fn attributes(&self) -> impl Iterator<Item = Vec<(String, String)>> {
         let lists = self.outline(&mut Signs::default()).lists;
-        lists.into_values().flatten().map(attributes::of)
+        lists.into_values().flatten().map(attributes::flatten)
     }
 
     /// Whether a file says clearly that it lacks pages. A person sees what an upload changes, so weak signs are
@@ -74,7 +77,7 @@ impl<'a> Document<'a> {
             return false;
         };
         let mut signs = Signs::default();
-        Outline::of(&[*last], &mut signs);
+        Outline::from_documents(&[*last], &mut signs);
         let lists = self.outline(&mut Signs::default()).lists;
         let records: usize = lists.values().map(Vec::len).sum();
         signs.more.is_some()
@@ -89,7 +92,7 @@ impl<'a> Document<'a> {
         &self,
         outline: &Outline<'_>,
         domain: &Domain,
-        found: &mut Found,
+        found: &mut RecipientFile,
     ) -> Result<bool, Unusable> {
         let mut strings = Strings {
             is_flat: self
@@ -103,12 +106,12 @@ impl<'a> Document<'a> {
         }
         let Strings { is_flat, records } = strings;
         let bare = if is_flat {
-            names::of(&records, domain)
+            names::read(&records, domain)
         } else {
             Bare::new()
         };
         let is_ours = |text: &str| {
-            addresses::of(text, domain)
+            addresses::find(text, domain)
                 .iter()
                 .any(|it| matches!(it, Sighting::Ours(_)))
         };
@@ -124,7 +127,7 @@ impl<'a> Document<'a> {
 }
 
 /// Reads a list as a table, and adds the names that have no domain.
-fn read_table(key: &str, list: &[Value<'_>], domain: &Domain, found: &mut Found) {
+fn read_table(key: &str, list: &[Value<'_>], domain: &Domain, found: &mut RecipientFile) {
     let mut survey = Survey::default();
     for record in list {
         survey.add(&row::cells(key, *record), domain);

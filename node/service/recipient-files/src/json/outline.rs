@@ -11,7 +11,7 @@ use crate::paging::signs::{Signs, is_empty, is_url};
 use crate::paging::tally::Tally;
 
 /// Longer keys are cut, because the key of a list is read again for each element.
-const KEY_OCTETS_MAX: usize = 200;
+const KEY_BYTES_MAX: usize = 200;
 
 /// The keys of a link that is an object.
 const RELATIONS: &str = "rel relation";
@@ -29,7 +29,7 @@ pub(crate) struct Outline<'a> {
 }
 
 impl<'a> Outline<'a> {
-    pub(super) fn of(documents: &[Value<'a>], signs: &mut Signs) -> Self {
+    pub(super) fn from_documents(documents: &[Value<'a>], signs: &mut Signs) -> Self {
         let mut outline = Self::default();
         match documents {
             [only] if only.is_object() => outline.object("", *only, signs),
@@ -72,7 +72,9 @@ impl<'a> Outline<'a> {
     /// that shows it to be the right one, so there the records must show it.
     pub(crate) fn has_only_messages(&self, key: &str) -> bool {
         let is_message = |record: &Value<'_>| {
-            let mut meanings = record.fields().map(|(key, _)| Meaning::of(&key.text()));
+            let mut meanings = record
+                .fields()
+                .map(|(key, _)| Meaning::classify(&key.text()));
             !record.is_object()
                 || key.is_empty() && !is_record(*record)
                 || meanings
@@ -93,7 +95,7 @@ impl<'a> Outline<'a> {
         let counts_others = is_other_topic(name);
         for (key, value) in object.fields() {
             let own = key.text();
-            let own = &own[..own.floor_char_boundary(KEY_OCTETS_MAX)];
+            let own = &own[..own.floor_char_boundary(KEY_BYTES_MAX)];
             if columns::is_of_aliases(&list)
                 && (has_address(value) || value.elements().any(has_address))
             {
@@ -123,9 +125,12 @@ impl<'a> Outline<'a> {
             return signs.note(name, &value.text());
         }
         let is_about_paging = |(key, _): (Value<'_>, _)| {
-            matches!(Meaning::of(&key.text()), Meaning::Next | Meaning::Cursor)
+            matches!(
+                Meaning::classify(&key.text()),
+                Meaning::Next | Meaning::Cursor
+            )
         };
-        let meaning = Meaning::of(name);
+        let meaning = Meaning::classify(name);
         match (meaning, field(value, TARGETS).filter(|it| is_filled(*it))) {
             (Meaning::Next | Meaning::Previous | Meaning::Last, Some(target)) => {
                 signs.note_filled(name);

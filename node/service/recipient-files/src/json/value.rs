@@ -66,13 +66,13 @@ pub(super) fn sequence(mut rest: &str, mut line: usize) -> impl Iterator<Item = 
         line += (0..between.len())
             .filter(|at| ends_line(between, *at))
             .count();
-        let extent = Extent::of(text);
+        let extent = Extent::measure(text);
         let value = Value {
-            raw: &text[..extent.octets],
+            raw: &text[..extent.bytes],
             line,
         };
         line += extent.line_ends;
-        rest = &text[extent.octets..];
+        rest = &text[extent.bytes..];
         Some(value)
     })
 }
@@ -80,35 +80,35 @@ pub(super) fn sequence(mut rest: &str, mut line: usize) -> impl Iterator<Item = 
 /// The length and the nesting depth of the first value in a text.
 #[derive(Default)]
 pub(super) struct Extent {
-    octets: usize,
+    bytes: usize,
     line_ends: usize,
     pub(super) depth: usize,
 }
 
 impl Extent {
-    pub(super) fn of(text: &str) -> Self {
-        let octets = text.as_bytes();
+    pub(super) fn measure(text: &str) -> Self {
+        let bytes = text.as_bytes();
         let mut extent = Self::default();
         if !text.starts_with(['"', '[', '{']) {
             let is_end = |letter: char| letter.is_whitespace() || ",\"[]{}".contains(letter);
-            extent.octets = text.find(is_end).unwrap_or(text.len());
+            extent.bytes = text.find(is_end).unwrap_or(text.len());
             return extent;
         }
         let mut depth = 0;
         let mut is_in_string = false;
-        while let Some(octet) = octets.get(extent.octets) {
-            match octet {
+        while let Some(byte) = bytes.get(extent.bytes) {
+            match byte {
                 b'"' => is_in_string = !is_in_string,
-                b'\\' => extent.octets += 1,
+                b'\\' => extent.bytes += 1,
                 _ if is_in_string => {}
                 b'[' | b'{' => {
                     depth += 1;
                     extent.depth = extent.depth.max(depth);
                 }
                 b']' | b'}' => depth -= 1,
-                _ => extent.line_ends += usize::from(ends_line(octets, extent.octets)),
+                _ => extent.line_ends += usize::from(ends_line(bytes, extent.bytes)),
             }
-            extent.octets += 1;
+            extent.bytes += 1;
             if depth == 0 && !is_in_string {
                 break;
             }

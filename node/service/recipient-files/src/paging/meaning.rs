@@ -89,7 +89,7 @@ const OF_LISTS_ONLY: &str = "total totalcount totalresults totalitems totalrecor
                              more truncated error fatalerror";
 
 impl Meaning {
-    pub(crate) fn of(name: &str) -> Self {
+    pub(crate) fn classify(name: &str) -> Self {
         let whole = bare(name);
         if let Some((meaning, _)) = NAMES.iter().find(|(_, names)| is_among(&whole, names)) {
             return *meaning;
@@ -133,7 +133,7 @@ impl Meaning {
             "count" | "size" | "rows" => Self::PageSize,
             "first" => Self::Offset,
             "number" | "current" => Self::Unknown,
-            _ => Self::of(name),
+            _ => Self::classify(name),
         }
     }
 }

@@ -9,7 +9,7 @@ use super::signs::{Field, Signs};
 use super::tally::Tally;
 use super::{Gap, text, xml};
 use crate::json::{self, Outline};
-use crate::{Found, Unusable, clean, read_lines, records, texts};
+use crate::{RecipientFile, Unusable, clean, read_lines, records, texts};
 
 /// An answer with at least this many names is a list, not an error message.
 pub(super) const LONG_LIST: usize = 3;
@@ -63,7 +63,7 @@ impl Page {
         first: Option<&Form>,
     ) -> Result<Self, NoList> {
         let mut page = Self::default();
-        let mut found = Found::default();
+        let mut found = RecipientFile::default();
         let domain = domain.own_name();
         for header in headers {
             page.signs.note_header(header);
@@ -150,7 +150,7 @@ impl Page {
         names: &BTreeSet<String>,
         first: Option<&Form>,
     ) -> Result<Form, NoList> {
-        let records = records::of(text)?;
+        let records = records::parse(text)?;
         let lines = || {
             records
                 .iter()

@@ -79,12 +79,12 @@ impl Signs {
 
     /// Notes a field that is certainly outside the records.
     pub(crate) fn note(&mut self, name: &str, value: &str) {
-        self.note_as(Meaning::of(name), name, value);
+        self.note_as(Meaning::classify(name), name, value);
     }
 
     /// In an object about paging, an unknown text may be a cursor.
     pub(crate) fn note_within_paging(&mut self, name: &str, value: &str) {
-        match Meaning::of(name) {
+        match Meaning::classify(name) {
             Meaning::Unknown if number(value).is_none() => {
                 self.note_as(Meaning::Cursor, name, value)
             }
@@ -94,7 +94,9 @@ impl Signs {
 
     /// Notes a field whose value is an object or a list that is not empty.
     pub(crate) fn note_filled(&mut self, name: &str) {
-        if let meaning @ (Meaning::Next | Meaning::Cursor | Meaning::Error) = Meaning::of(name) {
+        if let meaning @ (Meaning::Next | Meaning::Cursor | Meaning::Error) =
+            Meaning::classify(name)
+        {
             self.note_as(meaning, name, "true");
         }
     }
@@ -104,7 +106,7 @@ impl Signs {
         let whole = bare(name);
         let is_other_token =
             whole.ends_with("token") && !whole.contains("page") && !whole.contains("continu");
-        match (whole.as_str(), Meaning::of(name)) {
+        match (whole.as_str(), Meaning::classify(name)) {
             ("link", _) => self.note_links(value),
             ("contentrange", _) => self.note_range(name, value),
             // `X-Pagination`, with an object of JSON.

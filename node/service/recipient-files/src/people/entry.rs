@@ -37,7 +37,7 @@ impl Entry {
     ) -> Option<Self> {
         Self::new(attributes.into_iter().filter_map(|(name, value)| {
             // Active Directory writes `member;range=0-1499`.
-            Some((Field::of(&title(name.split(';').next()?))?, value))
+            Some((Field::from_title(&title(name.split(';').next()?))?, value))
         }))
     }
 
@@ -137,16 +137,16 @@ fn of_ldif(text: &str) -> Vec<Entry> {
 }
 
 fn of_table(text: &str) -> Result<Vec<Entry>, Unusable> {
-    let mut rows = records::of(text)?;
+    let mut rows = records::parse(text)?;
     powershell::check(&rows)?;
     rows.retain(|it| !it.is_comment);
     let titles = Titles::find(&rows, |word| {
         matches!(
-            Field::of(word),
+            Field::from_title(word),
             Some(Field::Aliases | Field::Private | Field::Members)
         )
     });
-    let is_mailbox = |word: &str| matches!(Field::of(word), Some(Field::Mailbox(_)));
+    let is_mailbox = |word: &str| matches!(Field::from_title(word), Some(Field::Mailbox(_)));
     let Some(titles) = titles.or_else(|| Titles::find(&rows, is_mailbox)) else {
         return Ok(rows.iter().filter_map(|it| of_pair(&it.text)).collect());
     };
@@ -160,7 +160,7 @@ fn of_table(text: &str) -> Result<Vec<Entry>, Unusable> {
 
 /// In a table of people, the column "Group" has the group that the person belongs to.
 fn fields(titles: &[String]) -> Vec<Option<Field>> {
-    let mut fields = Vec::from_iter(titles.iter().map(|it| Field::of(it)));
+    let mut fields = Vec::from_iter(titles.iter().map(|it| Field::from_title(it)));
     let is_own = |field: &Field| matches!(field, Field::Mailbox(rank) if *rank != Rank::Group);
     if fields.iter().flatten().any(is_own) && !fields.contains(&Some(Field::Members)) {
         for field in fields.iter_mut().flatten() {

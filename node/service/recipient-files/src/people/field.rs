@@ -85,7 +85,7 @@ pub(super) enum State {
 
 impl Field {
     /// `title`: letters and digits in lower case.
-    pub(super) fn of(title: &str) -> Option<Self> {
+    pub(super) fn from_title(title: &str) -> Option<Self> {
         // Google writes `First Name [Required]`.
         let title = title.strip_suffix("required").unwrap_or(title);
         Some(match title {

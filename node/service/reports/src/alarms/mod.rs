@@ -38,7 +38,7 @@ const NODE: &str = "node ";
 pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let watching = async {
-            let mut ticker = Ticker::of("alarms");
+            let mut ticker = Ticker::for_task("alarms");
             loop {
                 ticker.after(sleep(CHECK_EVERY)).await;
                 if let Err(error) = check(&cluster).await {
@@ -90,13 +90,17 @@ async fn check(cluster: &Cluster) -> Result<(), Error> {
 
 async fn faults(cluster: &Cluster) -> Result<Vec<Fault>, Error> {
     let reports = cluster.reports().await;
-    let nodes = nodes::statuses(cluster, &reports, Consensus::of(cluster, &reports))?;
+    let nodes = nodes::statuses(
+        cluster,
+        &reports,
+        Consensus::from_reports(cluster, &reports),
+    )?;
     let of_nodes = nodes.iter().filter_map(|node| {
         let drained_since = cluster.drained_since(NodeId(node.id));
         node_fault(node, &nodes, drained_since, cluster.time())
     });
     // These say that a copy is wrong, or that a second machine uses a node's identity.
-    let mut incidents = crate::status::incidents::of(&reports);
+    let mut incidents = crate::status::incidents::collect(&reports);
     incidents.retain(|it| !it.alert.is_empty());
     let incidents = incidents.into_iter().map(|incident| Fault {
         key: format!("{NODE}{} {}", incident.node, incident.kind),

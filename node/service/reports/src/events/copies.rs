@@ -19,7 +19,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn of(status: &report::StatusReply) -> Self {
+    pub(super) fn count(status: &report::StatusReply) -> Self {
         let fetching = status.nodes.iter().filter(|node| node.bodies_missing > 0);
         let fetching: Vec<_> = fetching.map(|node| node.name.clone()).collect();
         Self {

@@ -48,13 +48,16 @@ impl Domain {
         let mut states = States::new(view, service, at);
         for record in query::all_domains(view) {
             let record = record?;
-            let state = states.of(&record.name)?;
-            all.insert(record.name.to_string(), Self::of(view, &record, state, at)?);
+            let state = states.for_domain(&record.name)?;
+            all.insert(
+                record.name.to_string(),
+                Self::read(view, &record, state, at)?,
+            );
         }
         Ok(all)
     }
 
-    fn of(
+    fn read(
         view: &dyn KvRead,
         record: &DomainRecord,
         state: DomainState,

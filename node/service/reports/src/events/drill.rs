@@ -24,11 +24,13 @@ pub(super) struct Drill {
 
 pub(super) fn stored(cluster: &Cluster) -> Result<BTreeMap<String, Drill>, Error> {
     let all = drill::drills(&cluster.view())?.into_iter();
-    let listed = all.map(|drill| crate::drill::of(cluster, drill));
-    Ok(listed.map(|drill| (drill.id.clone(), of(&drill))).collect())
+    let listed = all.map(|drill| crate::drill::report(cluster, drill));
+    Ok(listed
+        .map(|drill| (drill.id.clone(), snapshot(&drill)))
+        .collect())
 }
 
-fn of(drill: &report::Drill) -> Drill {
+fn snapshot(drill: &report::Drill) -> Drill {
     let report = drill.report.as_ref();
     let noted_ms = drill.events.last().map_or(0, |event| event.at_ms);
     Drill {

@@ -16,7 +16,7 @@ const STEADY: Duration = Duration::from_secs(60);
 pub(super) struct Links(BTreeMap<(String, String), (String, Timestamp)>);
 
 impl Links {
-    pub(super) fn of(nodes: &[report::NodeStatus], before: Option<&Self>, at: Timestamp) -> Self {
+    pub(super) fn new(nodes: &[report::NodeStatus], before: Option<&Self>, at: Timestamp) -> Self {
         let mut links = before.cloned().unwrap_or_default().0;
         let is_silent = |name: &str| nodes.iter().any(|it| it.name == name && !it.reachable);
         links.retain(|(from, to), (_, seen)| {
@@ -65,7 +65,7 @@ mod tests {
                 ..report::NodeStatus::default()
             };
             let (at, list) = (Timestamp(second * 1000), Vec::new());
-            let (mut events, now) = (Events { at, list }, Links::of(&[node], Some(&before), at));
+            let (mut events, now) = (Events { at, list }, Links::new(&[node], Some(&before), at));
             events.of_links(&before, &now);
             told.extend(events.list.iter().map(|it| format!("{second} {}", it.kind)));
             before = now;

@@ -154,15 +154,15 @@ async fn read_state(
         faults: cluster::faults(&status)
             .map(|it| (it, (it.text)(&status)))
             .collect(),
-        copies: Copies::of(&status),
-        links: Links::of(&status.nodes, before.map(|it| &it.links), at),
+        copies: Copies::count(&status),
+        links: Links::new(&status.nodes, before.map(|it| &it.links), at),
         incidents: status.incidents.clone(),
         level: status.level,
         next_level: next_level(&status),
         authority: authority(status.rotation.as_ref()),
         drills: drill::stored(cluster)?,
         nodes: nodes
-            .map(|node| (node.name.clone(), Node::of(node, &status.nodes)))
+            .map(|node| (node.name.clone(), Node::from_status(node, &status.nodes)))
             .collect(),
         published: Published::name_in(cluster),
         domains: domains.await?,

@@ -18,7 +18,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn of(node: &report::NodeStatus, all: &[report::NodeStatus]) -> Self {
+    pub(super) fn from_status(node: &report::NodeStatus, all: &[report::NodeStatus]) -> Self {
         Self {
             is_voter: node.role != "learner",
             smtp_name: node.smtp_name.clone(),

@@ -34,7 +34,7 @@ pub(super) enum Topic {
 }
 
 impl Topic {
-    fn of(problem: &Problem) -> Option<Self> {
+    fn from_problem(problem: &Problem) -> Option<Self> {
         Some(match problem.kind {
             Kind::Down { .. } => Self::Down,
             Kind::Expiring(_) => Self::Expiring,
@@ -92,17 +92,21 @@ pub(super) fn causes_event(name: &Domain, problem: &Problem, at: Timestamp) -> b
         Kind::Unchecked { .. } => problem
             .since
             .is_some_and(|it| at.since(it) >= UNCHECKED_LONG),
-        _ => Topic::of(problem).is_some(),
+        _ => Topic::from_problem(problem).is_some(),
     }
 }
 
 pub(super) fn changes<'a>(was: &[Problem], is: &'a [Problem]) -> Vec<(Topic, Change<'a>)> {
-    let mut changes = watch::changes(was.iter().filter_map(Topic::of), is, Topic::of);
+    let mut changes = watch::changes(
+        was.iter().filter_map(Topic::from_problem),
+        is,
+        Topic::from_problem,
+    );
     // If a mistaken change is followed by another of the same kind, the problem goes on. So report no end for the
     // first.
     let lasts = |topic: &Topic| {
         is.iter()
-            .filter_map(Topic::of)
+            .filter_map(Topic::from_problem)
             .any(|it| discriminant(&it) == discriminant(topic))
     };
     changes.retain(|(topic, change)| {

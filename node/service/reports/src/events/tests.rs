@@ -419,7 +419,7 @@ fn a_node_that_a_server_refuses_is_named_with_that_server() {
     let mut listed = state();
     listed
         .nodes
-        .insert("n2".into(), Node::of(&nodes[1], &nodes));
+        .insert("n2".into(), Node::from_status(&nodes[1], &nodes));
     let events = differences(&listed.healthy_baseline(), &listed);
     let [event] = &events[..] else {
         panic!("{events:?}");

@@ -92,10 +92,10 @@ pub static NO_NODE_ACCEPTS: ClusterFault = ClusterFault {
 
 /// Only a warning, because a cluster of one node is healthy. An unfit node has a fault of its own.
 pub static NO_SPARE: ClusterFault = ClusterFault {
-    applies: |status| Tolerance::of(&status.nodes, None).nodes == 0,
+    applies: |status| Tolerance::judge(&status.nodes, None).nodes == 0,
     gravity: Gravity::Warning,
     text: |status| {
-        let says = Tolerance::of(&status.nodes, None).says(has_unfit_member(&status.nodes));
+        let says = Tolerance::judge(&status.nodes, None).says(has_unfit_member(&status.nodes));
         format!("the cluster {says}")
     },
     alert: "HoldfastNoFailureTolerance",

@@ -25,7 +25,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn of(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
+    pub(super) fn count(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
         let unreadable = super::answers(reports).flat_map(|status| &status.unreadable);
         let unreadable: BTreeSet<_> = unreadable
             .filter_map(|id| MessageId::from_bytes(id))

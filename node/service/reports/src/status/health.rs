@@ -100,7 +100,7 @@ pub(crate) struct Tolerance {
 }
 
 impl Tolerance {
-    pub(crate) fn of(nodes: &[report::NodeStatus], copies: Option<u32>) -> Self {
+    pub(crate) fn judge(nodes: &[report::NodeStatus], copies: Option<u32>) -> Self {
         let voters: Vec<&report::NodeStatus> =
             nodes.iter().filter(|node| node.role != "learner").collect();
         let majority = voters.len() / 2 + 1;
@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     fn text(nodes: &[report::NodeStatus]) -> String {
-        health(true, nodes, Tolerance::of(nodes, None)).to_string()
+        health(true, nodes, Tolerance::judge(nodes, None)).to_string()
     }
 
     fn node(region: &str, reachable: bool) -> report::NodeStatus {
@@ -366,7 +366,7 @@ mod tests {
         let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
         nodes[0].bodies_missing = 20;
         let text = |nodes: &[_], copies| {
-            health(true, nodes, Tolerance::of(nodes, Some(copies))).to_string()
+            health(true, nodes, Tolerance::judge(nodes, Some(copies))).to_string()
         };
         assert_eq!(
             text(&nodes, 2),
@@ -379,7 +379,7 @@ mod tests {
              a node now: a message may have no second good copy."
         );
         let five = ["eu", "eu", "us", "us", "ap"].map(|region| node(region, true));
-        let may_fail = [5, 3, 2].map(|copies| Tolerance::of(&five, Some(copies)));
+        let may_fail = [5, 3, 2].map(|copies| Tolerance::judge(&five, Some(copies)));
         assert_eq!(
             may_fail.map(|it| (it.nodes, it.regions)),
             [(2, 1), (2, 1), (1, 0)]
@@ -390,7 +390,7 @@ mod tests {
     fn a_cluster_with_mail_that_expired_unseen_is_not_called_healthy() {
         let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
         let text = |nodes: &[_], missed| {
-            let mut health = health(true, nodes, Tolerance::of(nodes, None));
+            let mut health = health(true, nodes, Tolerance::judge(nodes, None));
             health.add_missed(missed);
             health.to_string()
         };
@@ -429,7 +429,7 @@ mod tests {
     fn a_node_without_a_region_may_be_in_that_of_any_other() {
         let may_fail = |regions: &[&str]| {
             let nodes = Vec::from_iter(regions.iter().map(|region| node(region, true)));
-            let tolerance = Tolerance::of(&nodes, None);
+            let tolerance = Tolerance::judge(&nodes, None);
             (tolerance.nodes, tolerance.regions, tolerance.placement_safe)
         };
         assert_eq!(may_fail(&[UNKNOWN_REGION; 3]), (1, 0, false));
@@ -440,7 +440,7 @@ mod tests {
         );
         let nodes = ["eu", "us", UNKNOWN_REGION].map(|region| node(region, true));
         assert_eq!(
-            health(true, &nodes, Tolerance::of(&nodes, None)).to_string(),
+            health(true, &nodes, Tolerance::judge(&nodes, None)).to_string(),
             "Healthy. The cluster can lose 1 node. No region is set for unknown, so one failure may take several nodes."
         );
     }
@@ -457,11 +457,11 @@ mod tests {
             lacks_regions: false,
         };
         let three = [node("eu", true), node("us", true), node("ap", true)];
-        assert_eq!(Tolerance::of(&three, None), tolerates(1, 1, true));
+        assert_eq!(Tolerance::judge(&three, None), tolerates(1, 1, true));
         let two = [node("eu", true), node("eu", true), node("us", true)];
-        assert_eq!(Tolerance::of(&two, None), tolerates(1, 0, false));
+        assert_eq!(Tolerance::judge(&two, None), tolerates(1, 0, false));
         let degraded = [node("eu", true), node("us", false), node("ap", true)];
-        assert_eq!(Tolerance::of(&degraded, None), tolerates(0, 0, true));
-        assert_eq!(Tolerance::of(&[], None), tolerates(0, 0, true));
+        assert_eq!(Tolerance::judge(&degraded, None), tolerates(0, 0, true));
+        assert_eq!(Tolerance::judge(&[], None), tolerates(0, 0, true));
     }
 }

@@ -4,7 +4,7 @@ use holdfast_cluster::NodeReport;
 use holdfast_cluster_proto::{Incident, IncidentKind};
 use holdfast_report_proto as report;
 
-pub(crate) fn of(reports: &[NodeReport]) -> Vec<report::Incident> {
+pub(crate) fn collect(reports: &[NodeReport]) -> Vec<report::Incident> {
     let describe = |incident: Incident| {
         let (kind, alert) = match incident.kind() {
             IncidentKind::NodeSetBack => ("node_set_back", ""),

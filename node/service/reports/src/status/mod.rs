@@ -22,7 +22,7 @@ use holdfast_mail::readable::count_is;
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_operations::mail_search::domains_with_missed_mail;
 use holdfast_operations::watch::Surveys;
-pub use holdfast_operations::whereabouts::Tried;
+pub use holdfast_operations::whereabouts::FailedTries;
 use holdfast_operations::{Error, Kind};
 use holdfast_report_proto as report;
 
@@ -50,7 +50,7 @@ pub fn with_health<'a>(
 ) -> BoxFuture<'a, Result<(report::StatusReply, Health), Error>> {
     Box::pin(async move {
         let reports = cluster.reports_with_tries().await;
-        let consensus = Consensus::of(cluster, &reports);
+        let consensus = Consensus::from_reports(cluster, &reports);
         let Consensus {
             leader,
             quorum,
@@ -59,14 +59,14 @@ pub fn with_health<'a>(
         let nodes = nodes::statuses(cluster, &reports, consensus)?;
         let ledger_now = cluster.ledger_now();
         let view = cluster.view();
-        let copies = Copies::of(&view, &reports)?;
-        let mut tolerance = Tolerance::of(&nodes, copies.fewest);
+        let copies = Copies::count(&view, &reports)?;
+        let mut tolerance = Tolerance::judge(&nodes, copies.fewest);
         tolerance.has_unreadable_mail = copies.min() == Some(0);
         let total = query::total(&view)?;
         cluster.note_reports(&reports);
         let service = cluster.service();
         let oldest = cluster
-            .read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, ledger_now));
+            .read_long(move |view| OldestMail::read(view, &service, DOMAINS_SHOWN, ledger_now));
         let oldest = oldest.await?;
         let domains = oldest.domains.into_iter();
         let domains = domains.map(|queue| of_domain(&view, &reports, queue, ledger_now));
@@ -82,7 +82,7 @@ pub fn with_health<'a>(
         };
         health.add_missed(finished.missed);
         health.add_concern(copies.attention());
-        let mut incidents = incidents::of(&reports);
+        let mut incidents = incidents::collect(&reports);
         incidents.extend(bounces::refused(&view, ledger_now)?);
         health.add_concern(incidents::attention(&incidents));
         let survey = surveys.recent(cluster).await?;
@@ -100,7 +100,7 @@ pub fn with_health<'a>(
         }
         let drill = cluster.drill_under_way()?;
         let drill = drill.map_or_else(String::new, |drill| {
-            running_drill(&crate::drill::of(cluster, drill))
+            running_drill(&crate::drill::report(cluster, drill))
         });
         let rotation = query::rotation(&view)?;
         let certificates = certificates::health(rotation.as_ref(), &nodes, holdfast_system::now());
@@ -178,9 +178,12 @@ fn of_domain(
     let counts = query::counts(view, domain)?;
     // No node tries to deliver for a domain that has only mail on hold.
     let (lease, tried) = if oldest.on_hold {
-        (None, Tried::default())
+        (None, FailedTries::default())
     } else {
-        (query::lease(view, domain)?, Tried::of(reports, domain))
+        (
+            query::lease(view, domain)?,
+            FailedTries::at_domain(reports, domain),
+        )
     };
     let mut state = queue.state.brief(&tally, now);
     // The ledger records outages only for customers' primaries. For other servers, use the nodes' failed attempts.
@@ -259,7 +262,7 @@ pub async fn preview_removal(
             other.spare = fitness.is_spare();
         }
     }
-    let tolerance = Tolerance::of(&nodes, None);
+    let tolerance = Tolerance::judge(&nodes, None);
     Ok(format!(
         "Without it the cluster {}",
         tolerance.says(has_unfit_member(&nodes))
@@ -270,7 +273,8 @@ pub async fn preview_removal(
 /// another node is down or behind.
 pub async fn advice_after_removal(cluster: &Cluster, node: NodeId) -> String {
     let reports = cluster.reports().await;
-    let is_all_readable = Copies::of(&cluster.view(), &reports).is_ok_and(|it| it.min() != Some(0));
+    let is_all_readable =
+        Copies::count(&cluster.view(), &reports).is_ok_and(|it| it.min() != Some(0));
     if is_all_readable && membership::others_have_all(&reports, node) {
         "left; the other nodes hold all mail, and its data directory may be deleted".to_owned()
     } else {
@@ -322,11 +326,14 @@ mod tests {
             // The node is delivering.
             report(3, 0, 1, ""),
         ];
-        let tried = Tried::of(&reports, &Domain::parse("example.org").unwrap());
+        let tried = FailedTries::at_domain(&reports, &Domain::parse("example.org").unwrap());
         assert_eq!((tried.failed, tried.next_ms), (12, soon));
         assert_eq!(tried.why, "connection refused");
         let other = Domain::parse("other.example").unwrap();
-        assert_eq!(Tried::of(&reports, &other), Tried::default());
+        assert_eq!(
+            FailedTries::at_domain(&reports, &other),
+            FailedTries::default()
+        );
     }
 
     #[test]

@@ -110,7 +110,7 @@ pub(crate) struct Consensus {
 }
 
 impl Consensus {
-    pub(crate) fn of(cluster: &Cluster, reports: &[NodeReport]) -> Self {
+    pub(crate) fn from_reports(cluster: &Cluster, reports: &[NodeReport]) -> Self {
         let commits = |report: &NodeReport| report.links.as_ref().map(|row| row.commits);
         // This node is cut off while other nodes commit, so their reports count instead of its own view.
         if cluster.is_cut_off() {

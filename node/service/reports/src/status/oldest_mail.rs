@@ -26,7 +26,7 @@ pub(super) struct Queue {
 impl OldestMail {
     /// Finds the first `limit` domains. The queue of any other domain is read only if its counters do not name its
     /// oldest message.
-    pub(crate) fn of(
+    pub(crate) fn read(
         view: &dyn KvRead,
         service: &Service,
         limit: usize,
@@ -55,7 +55,7 @@ impl OldestMail {
         for (_, domain) in first {
             if let Some(oldest) = oldest(view, &domain)? {
                 domains.push(Queue {
-                    state: states.of(&domain)?,
+                    state: states.for_domain(&domain)?,
                     tally: mail_search::tally(view, &domain)?,
                     oldest,
                     domain,
@@ -97,7 +97,7 @@ mod tests {
             state.accept(&name);
         }
         let view = Counting::new(&state.kv);
-        let found = OldestMail::of(&view, &Service::default(), 2, state.now).unwrap();
+        let found = OldestMail::read(&view, &Service::default(), 2, state.now).unwrap();
         let names: Vec<_> = found.domains.iter().map(|it| it.domain.as_str()).collect();
         assert_eq!(names, ["d3999.example", "d3998.example"]);
         assert_eq!((found.more, found.waiting), (2998, 3000));

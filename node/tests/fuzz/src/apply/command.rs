@@ -432,9 +432,9 @@ fn plan_change(choices: &mut Choices<'_>) -> PlanChange {
     PlanChange {
         currency: some([0, 0, 1]).map(|which| ["EUR", "money"][which as usize].to_owned()),
         price: some([0, 500, u64::MAX]),
-        quota_bytes: some([0, 300, holdfast_ledger::QUOTA_OCTETS_MAX]),
+        quota_bytes: some([0, 300, holdfast_ledger::QUOTA_BYTES_MAX]),
         quota_messages: some([0, 2, u64::MAX]),
-        step_bytes: some([0, 100, holdfast_ledger::QUOTA_OCTETS_MAX]),
+        step_bytes: some([0, 100, holdfast_ledger::QUOTA_BYTES_MAX]),
         step_price: some([0, 100, holdfast_ledger::PRICE_MAX]),
         reading: some([0, 1, 1]).map(|flag| flag == 1),
         mx_hosts: some([0, 1, 3]).map(|hosts| hosts as u32),
@@ -542,8 +542,8 @@ fn envelope(choices: &mut Choices<'_>, now: u64) -> Envelope {
         .collect();
     let len = match choices.byte() {
         255 => u64::MAX,
-        254 => holdfast_ledger::BODY_OCTETS_MAX,
-        253 => holdfast_ledger::BODY_OCTETS_MAX + 1,
+        254 => holdfast_ledger::BODY_BYTES_MAX,
+        253 => holdfast_ledger::BODY_BYTES_MAX + 1,
         small => small.into(),
     };
     let reverse_path = match choices.below(3) {

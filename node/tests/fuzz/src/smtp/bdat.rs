@@ -13,7 +13,7 @@ pub fn bdat(data: &[u8]) {
     let content = choices.rest();
 
     let mut stream = b"EHLO c.example\r\nMAIL FROM:<>\r\nRCPT TO:<a@b.example>\r\n".to_vec();
-    let mut random = Random::of(data);
+    let mut random = Random::from_bytes(data);
     for chunk in random.cut(content, longest) {
         stream.extend(format!("BDAT {}\r\n", chunk.len()).into_bytes());
         stream.extend(chunk);

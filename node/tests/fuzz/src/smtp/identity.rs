@@ -18,7 +18,7 @@ pub fn identity(data: &[u8]) {
     let pipelining = choices.flag();
     let longest = 1 + choices.below(80) as usize;
     let wanted = with_line_ends(choices.rest());
-    let mut random = Random::of(data);
+    let mut random = Random::from_bytes(data);
 
     let mut stream = b"EHLO c.example\r\nMAIL FROM:<>\r\nRCPT TO:<a@b.example>\r\n".to_vec();
     if chunked_in {

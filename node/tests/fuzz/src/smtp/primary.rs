@@ -66,7 +66,7 @@ fn converse(data: &[u8]) -> usize {
     let longest = 1 + choices.below(40) as usize;
     let lost = choices.flag();
     let said = choices.rest();
-    let mut pieces = Random::of(data).cut(said, longest).into_iter();
+    let mut pieces = Random::from_bytes(data).cut(said, longest).into_iter();
     let mut options = Options::new("mx.example", tls);
     if lmtp {
         options.protocol = Protocol::Lmtp;

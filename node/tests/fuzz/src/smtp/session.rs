@@ -11,7 +11,7 @@ pub fn session(data: &[u8]) {
     for longest in [stream.len().max(1), 7, 300] {
         let mut server = Server::new(head);
         server.go_on();
-        for piece in Random::of(data).cut(stream, longest) {
+        for piece in Random::from_bytes(data).cut(stream, longest) {
             server.take(piece);
         }
         server.speaks_smtp();

@@ -34,7 +34,7 @@ pub(crate) const WORDS: &[&[u8]] = &[
 
 pub fn seven_bit(message: &[u8]) {
     let sent = converted([message]);
-    let pieces = Random::of(message).cut(message, 40);
+    let pieces = Random::from_bytes(message).cut(message, 40);
     assert_eq!(converted(pieces), sent, "cut otherwise");
     if is_strict(message) {
         assert!(is_strict(&sent), "{}", sent.escape_ascii());

@@ -32,7 +32,7 @@ use crate::client::{self, Client, by_name};
 use crate::demo::primary;
 use crate::domain::flags::Settings;
 use crate::domain::route::{Permission, Route};
-use crate::domain::{self, DomainChange, Known};
+use crate::domain::{self, DomainChange, Existence};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
@@ -289,12 +289,12 @@ async fn add_customers(client: &mut Client, plan: &Plan) -> Result<(), Failure> 
             }),
             ..DomainChange::default()
         };
-        domain::set(client, &asked, Known::Either).await?;
+        domain::set(client, &asked, Existence::Either).await?;
         asked.route = Route {
             private_addresses: Some(Permission::Allow),
             ..Route::default()
         };
-        domain::set(client, &asked, Known::Must).await?;
+        domain::set(client, &asked, Existence::Must).await?;
         // Check the zone now. The periodic check could take two minutes.
         client::answer(FAILED, client.domain_check(by_name(name))).await?;
     }

@@ -14,7 +14,7 @@ use holdfast_recipient_files as files;
 use crate::client::{self, Client};
 use crate::domain::change::{Subscription, of_plans, send, undo_options};
 use crate::domain::file::entry::Entry;
-use crate::domain::route::{self, Checked, Route};
+use crate::domain::route::{self, Route, RouteChange};
 use crate::domain::shortened::former_lifetime;
 use crate::domain::{flags, or_none, pickup_acl, recipients};
 use crate::failure::{Exit, Failure};
@@ -55,7 +55,7 @@ pub(crate) struct Difference {
 
 impl Difference {
     /// Compares an entry with its domain, and has the node check the changes in dry runs. Nothing is changed.
-    pub(crate) async fn of(
+    pub(crate) async fn between(
         mut client: Client,
         entry: Entry,
         known: Option<Shown>,
@@ -150,7 +150,8 @@ impl Difference {
             let asked = client.domain_set(request.clone());
             let answer = client::answer(failed, asked).await;
             let plan = subscription.plan.as_deref().unwrap_or_default();
-            let answer = answer.map_err(|failure| failure.of("plan", plan).in_line(entry.line))?;
+            let answer =
+                answer.map_err(|failure| failure.about("plan", plan).in_line(entry.line))?;
             let names_lifetime = entry.settings.hold_ms.is_some();
             self.shortened = answer.shortened.map(|shortened| {
                 let undo = undo_options(known, &subscription, names_lifetime, &shortened);
@@ -215,8 +216,8 @@ impl Difference {
         }
         let request = route::request(&entry.name.to_string(), &asked, failed)?;
         let primary = known.map(|known| &known.primary[..]);
-        let Checked { request, new } =
-            Checked::ask(client, request, entry.primary.as_deref(), primary, failed).await?;
+        let RouteChange { request, new } =
+            RouteChange::ask(client, request, entry.primary.as_deref(), primary, failed).await?;
         // Send the route with a new primary even if it seems unchanged: this node's state may be stale.
         let goes_with_primary = has_new_primary && !self.is_new && asked != Route::default();
         if !new.changed {
@@ -285,7 +286,7 @@ impl Difference {
             recipients::listed(client, name, failed).await?
         };
         let listed: BTreeSet<String> = listed.into_iter().collect();
-        let difference = files::Difference::of(&listed, &wanted, &BTreeSet::new(), true);
+        let difference = files::Difference::between(&listed, &wanted, &BTreeSet::new(), true);
         let confirms = self.allowed.confirm_removal && self.loss.lost > 0;
         if difference.is_empty() && !confirms {
             return Ok(());

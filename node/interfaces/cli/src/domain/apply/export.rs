@@ -114,7 +114,7 @@ async fn named(client: &Client, names: &[String]) -> Result<Vec<Shown>, Failure>
         let asked = client::by_name(name);
         let mut client = client.clone();
         let domain = client::answer(FAILED, client.domain_get(asked)).await;
-        domains.push(domain.map_err(|failure| failure.of("domain", name))?);
+        domains.push(domain.map_err(|failure| failure.about("domain", name))?);
     }
     Ok(domains)
 }

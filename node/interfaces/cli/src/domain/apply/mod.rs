@@ -103,14 +103,14 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
 fn read(file: &Path) -> Result<Vec<Entry>, Failure> {
     let failed = "nothing was changed";
     let name = file.display();
-    let octets = recipients::octets_of(file).map_err(|error| {
+    let bytes = recipients::bytes_of(file).map_err(|error| {
         Failure::new(failed, format!("{name}: {error}"))
             .fix("name a file with the domains, or - for standard input")
     })?;
     let file::Read {
         mut entries,
         own_columns,
-    } = file::read_all(&octets).map_err(|why| {
+    } = file::read_all(&bytes).map_err(|why| {
         Failure::new(failed, format!("{name}: {why}"))
             .exit(Exit::Usage)
             .fix("correct the file; `holdfast domain apply --help` has an example")
@@ -166,7 +166,7 @@ async fn compare(
     let all = entries.len();
     let mut compared = Concurrent::new(entries.into_iter().map(|entry| {
         let shown = known.remove(&entry.name);
-        Difference::of(client.clone(), entry, shown, allowed)
+        Difference::between(client.clone(), entry, shown, allowed)
     }));
     let mut differences = Vec::new();
     while let Some(difference) = compared.next().await {

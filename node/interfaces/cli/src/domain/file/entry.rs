@@ -73,7 +73,7 @@ pub(crate) fn key_of(setting: &Setting) -> String {
 
 impl Entry {
     /// Interprets a row, or returns all its mistakes.
-    pub(super) fn of(row: Row) -> Result<Self, Vec<Mistake>> {
+    pub(super) fn from_row(row: Row) -> Result<Self, Vec<Mistake>> {
         let mut fields: Vec<Field> = row.fields.into_iter().map(with_plain_key).collect();
         fields.retain(|field| !REMARKS.contains(&field.key.as_str()));
         let mut mistakes = named_twice(&fields);
@@ -384,7 +384,7 @@ mod tests {
     fn entry(fields: Vec<Field>) -> Result<Entry, Vec<Mistake>> {
         let name = named("name", Value::Text("a.example".to_owned()));
         let fields = std::iter::once(name).chain(fields).collect();
-        Entry::of(Row { line: 1, fields })
+        Entry::from_row(Row { line: 1, fields })
     }
 
     /// A valid value for the key.

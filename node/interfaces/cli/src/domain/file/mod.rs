@@ -120,7 +120,7 @@ pub(super) fn read_all(file: &[u8]) -> Result<Read, String> {
     let mut entries = Vec::new();
     let mut mistakes = Vec::new();
     for row in rows.map_err(mistakes_text)? {
-        match Entry::of(row) {
+        match Entry::from_row(row) {
             Ok(entry) => entries.push(entry),
             Err(more) => mistakes.extend(more),
         }

@@ -14,7 +14,7 @@ pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     } else {
         tidied.as_str()
     };
-    let lines = Lines::of(text);
+    let lines = Lines::index(text);
     let root = DeTable::parse(text).map_err(|error| vec![unreadable(&error, text, &lines)])?;
     let mut rows = Vec::new();
     let mut mistakes = Vec::new();
@@ -121,12 +121,12 @@ fn tidied(text: &str) -> String {
 struct Lines(Vec<usize>);
 
 impl Lines {
-    fn of(text: &str) -> Self {
+    fn index(text: &str) -> Self {
         Self(text.match_indices('\n').map(|(at, _)| at).collect())
     }
 
-    /// The number of the line that an octet is in.
-    fn at(&self, octet: usize) -> usize {
-        1 + self.0.partition_point(|end| *end < octet)
+    /// The number of the line that a byte is in.
+    fn at(&self, byte: usize) -> usize {
+        1 + self.0.partition_point(|end| *end < byte)
     }
 }

@@ -57,7 +57,7 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    pub(super) fn of(
+    pub(super) fn read(
         postfix: &Postfix<'_>,
         domains: &Domains,
         checks: &Checks,
@@ -79,12 +79,12 @@ impl Addresses {
                 other => setting("delimiter", other),
             },
         };
-        let listed = Maps::of(postfix, MAPS);
+        let listed = Maps::read(postfix, MAPS);
         for (key, _) in &listed.entries {
             all.add(key, None);
         }
         for parameter in REWRITING {
-            let maps = Maps::of(postfix, parameter);
+            let maps = Maps::read(postfix, parameter);
             for (key, value) in &maps.entries {
                 let is_same = value.to_lowercase() == *key;
                 all.add(key, (!is_same).then_some(parameter));

@@ -35,12 +35,12 @@ struct List {
 }
 
 impl Domains {
-    pub(super) fn of(postfix: &Postfix<'_>, report: &mut Report) -> Self {
+    pub(super) fn read(postfix: &Postfix<'_>, report: &mut Report) -> Self {
         let parameters = &postfix.parameters;
         if parameters.own_value(RELAY).is_empty() && parameters.unresolved(RELAY).is_none() {
             report.note("relay_domains is empty: this Postfix relays for no domain by name.");
         }
-        let List { names, excluded } = List::of(postfix, RELAY, report);
+        let List { names, excluded } = List::read(postfix, RELAY, report);
         let mut domains = Self {
             named: Vec::new(),
             relayed: BTreeSet::new(),
@@ -49,7 +49,7 @@ impl Domains {
             kept: BTreeMap::new(),
         };
         for parameter in FINAL {
-            let names = List::of(postfix, parameter, report).names;
+            let names = List::read(postfix, parameter, report).names;
             for name in names.iter().filter_map(|name| domain(name)) {
                 domains.kept.entry(name).or_insert(parameter);
             }
@@ -180,7 +180,7 @@ pub(super) fn is_own_host(name: &str, postfix: &Postfix<'_>) -> bool {
 impl List {
     /// Reads the names in the parameter itself, in files (`/name`) and in tables (`type:name`). The first match counts,
     /// so a name that follows its `!name` is left out.
-    fn of(postfix: &Postfix<'_>, parameter: &str, report: &mut Report) -> Self {
+    fn read(postfix: &Postfix<'_>, parameter: &str, report: &mut Report) -> Self {
         let mut report_unread = |unread: String| {
             report.problem(format!("{unread}. Its domains are missing."));
         };

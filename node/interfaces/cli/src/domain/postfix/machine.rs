@@ -15,7 +15,7 @@ use super::main_cf::Parameters;
 use super::master_cf::services;
 use super::table::{self, Entries, Tables};
 use super::{LookUp, Postfix};
-use crate::domain::recipients::octets_of;
+use crate::domain::recipients::bytes_of;
 
 /// Postfix's default configuration directory.
 pub(super) const FOLDER: &str = "/etc/postfix";
@@ -169,7 +169,7 @@ fn in_copy(copy: &Path, file: &Path) -> PathBuf {
 }
 
 fn text_of(file: &Path) -> Result<String, String> {
-    let octets = octets_of(file).map_err(|error| {
+    let bytes = bytes_of(file).map_err(|error| {
         let name = file.display();
         let mut databases = DATABASES.into_iter();
         let database = databases.find(|(end, _)| Path::new(&format!("{name}.{end}")).exists());
@@ -180,7 +180,7 @@ fn text_of(file: &Path) -> Result<String, String> {
             _ => format!("{name}: {error}"),
         }
     })?;
-    match decoded(&octets) {
+    match decoded(&bytes) {
         Err(Unusable::Empty) => Ok(String::new()),
         Ok(text) if text.lines().any(|line| line.trim().contains('\r')) => Err(format!(
             "{}: lines end with CR alone, which is no line end for Postfix; convert the file with: tr '\\r' '\\n'",

@@ -23,12 +23,12 @@ const TIMES: [(&str, char, &str, &str); 2] = [
 /// Returns the domains to import, and a report of what cannot be imported.
 pub(super) fn protected(postfix: &Postfix<'_>) -> (Vec<Keys>, Report) {
     let mut report = Report::default();
-    let domains = Domains::of(postfix, &mut report);
+    let domains = Domains::read(postfix, &mut report);
     let is_known = |key: &str| domain_of(key).is_some_and(|name| domains.has(&name));
     let checks = restrictions::checks(postfix, &is_known, &mut report);
-    let addresses = Addresses::of(postfix, &domains, &checks, &mut report);
+    let addresses = Addresses::read(postfix, &domains, &checks, &mut report);
     domains.report_final(postfix, |name| addresses.has_aliases(name), &mut report);
-    let transports = Transports::of(postfix, &mut report);
+    let transports = Transports::read(postfix, &mut report);
     let usual = shared_settings(postfix, &mut report);
     let routed = transports
         .table

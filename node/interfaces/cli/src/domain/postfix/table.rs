@@ -31,7 +31,7 @@ pub(super) struct Maps {
 }
 
 impl Maps {
-    pub(super) fn of(postfix: &Postfix<'_>, parameter: &str) -> Self {
+    pub(super) fn read(postfix: &Postfix<'_>, parameter: &str) -> Self {
         let mut maps = Self::default();
         maps.unread.extend(postfix.parameters.unresolved(parameter));
         for table in items(&postfix.parameters.value(parameter)) {

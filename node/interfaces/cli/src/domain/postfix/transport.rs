@@ -60,9 +60,9 @@ pub(super) struct Transports {
 }
 
 impl Transports {
-    pub(super) fn of(postfix: &Postfix<'_>, report: &mut Report) -> Self {
+    pub(super) fn read(postfix: &Postfix<'_>, report: &mut Report) -> Self {
         let parameters = &postfix.parameters;
-        let mut maps = Maps::of(postfix, "transport_maps");
+        let mut maps = Maps::read(postfix, "transport_maps");
         maps.unread.extend(parameters.unresolved("relay_transport"));
         let mut usual = Route::parse(&parameters.value("relay_transport"), "relay_transport");
         if usual.next_hops.is_empty() {

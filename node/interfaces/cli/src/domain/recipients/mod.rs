@@ -15,7 +15,7 @@ use clap::Args;
 use holdfast_admin_proto::{Recipients as Page, RecipientsSetReply, RecipientsSetRequest};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::recipients::loss_sentence;
-use holdfast_recipient_files::{self as files, Difference, FILE_OCTETS_MAX, Found, LeftOut};
+use holdfast_recipient_files::{self as files, Difference, FILE_BYTES_MAX, LeftOut, RecipientFile};
 use serde_json::{Value, json};
 use tonic::{Code, Response, Status, Streaming};
 
@@ -198,7 +198,7 @@ async fn change(
     if asked.import.is_some() || asked.dry_run && names_change {
         let listed = listed(client, &asked.name, &failed).await?;
         let listed: BTreeSet<String> = listed.into_iter().collect();
-        let after = Difference::of(
+        let after = Difference::between(
             &listed,
             &local_parts(&add),
             &local_parts(&remove),
@@ -294,26 +294,26 @@ async fn warn_about_list(client: &mut Client, domain: &str, is_import: bool) {
 }
 
 /// Reads a file, or standard input for `-`. It stops one byte above the size limit, so that the parser reports that.
-pub(crate) fn octets_of(file: &Path) -> io::Result<Vec<u8>> {
-    let limit = FILE_OCTETS_MAX as u64 + 1;
-    let mut octets = Vec::new();
+pub(crate) fn bytes_of(file: &Path) -> io::Result<Vec<u8>> {
+    let limit = FILE_BYTES_MAX as u64 + 1;
+    let mut bytes = Vec::new();
     if file.as_os_str() == "-" {
-        io::stdin().lock().take(limit).read_to_end(&mut octets)?
+        io::stdin().lock().take(limit).read_to_end(&mut bytes)?
     } else {
-        File::open(file)?.take(limit).read_to_end(&mut octets)?
+        File::open(file)?.take(limit).read_to_end(&mut bytes)?
     };
-    Ok(octets)
+    Ok(bytes)
 }
 
 /// The recipients of a domain that a file names.
-pub(crate) fn read(file: &Path, domain: &str, failed: &str) -> Result<Found, Failure> {
-    let octets = octets_of(file).map_err(|error| {
+pub(crate) fn read(file: &Path, domain: &str, failed: &str) -> Result<RecipientFile, Failure> {
+    let bytes = bytes_of(file).map_err(|error| {
         Failure::new(failed, format!("{}: {error}", file.display()))
             .fix("name a file that has the recipients, or - for standard input")
     })?;
     let domain = Domain::parse(domain)
         .map_err(|error| Failure::new(failed, format!("{domain}: {error}")).exit(Exit::Usage))?;
-    files::read(&octets, &domain).map_err(|why| {
+    files::read(&bytes, &domain).map_err(|why| {
         Failure::new(failed, format!("{}: {why}", file.display()))
             .exit(Exit::Refused)
             .fix(format!(

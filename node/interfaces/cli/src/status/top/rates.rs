@@ -49,7 +49,7 @@ impl Rates {
     }
 
     /// A node's rate. It is `None` while the node does not answer, and shortly after a restart has reset its counters.
-    pub(super) fn of(&self, node: u64) -> Option<Rate> {
+    pub(super) fn for_node(&self, node: u64) -> Option<Rate> {
         let (first, last) = (self.samples.front()?, self.samples.back()?);
         let seconds = last.at_ms.checked_sub(first.at_ms)? as f64 / 1000.0;
         let (was, is) = (first.counts.get(&node)?, last.counts.get(&node)?);
@@ -64,7 +64,7 @@ impl Rates {
     /// The sum over all nodes whose rate is known.
     pub(super) fn total(&self) -> Option<Rate> {
         let last = self.samples.back()?;
-        let rates = last.counts.keys().filter_map(|node| self.of(*node));
+        let rates = last.counts.keys().filter_map(|node| self.for_node(*node));
         rates.reduce(|a, b| Rate {
             accepted: a.accepted + b.accepted,
             delivered: a.delivered + b.delivered,
@@ -105,21 +105,21 @@ mod tests {
         let mut rates = Rates::default();
         assert_eq!(rates.total(), None);
         rates.add(&sample(1000, &[(1, 100, 0), (2, 7, 7)]));
-        assert_eq!(rates.of(1), None, "one sample is not enough");
+        assert_eq!(rates.for_node(1), None, "one sample is not enough");
         rates.add(&sample(3000, &[(1, 110, 4), (2, 7, 9)]));
-        assert_eq!(rates.of(1), Some(rate(5.0, 2.0)));
+        assert_eq!(rates.for_node(1), Some(rate(5.0, 2.0)));
         assert_eq!(rates.total(), Some(rate(5.0, 3.0)));
         rates.add(&sample(5000, &[(1, 0, 0), (2, 9, 9)]));
-        assert_eq!(rates.of(1), None);
+        assert_eq!(rates.for_node(1), None);
         assert_eq!(rates.total(), Some(rate(0.5, 0.5)));
         // Only the last seconds count.
         for second in 0..20 {
             rates.add(&sample(6000 + second * 1000, &[(1, second, 0)]));
         }
-        assert_eq!(rates.of(1), Some(rate(1.0, 0.0)));
-        assert_eq!(rates.of(2), None);
+        assert_eq!(rates.for_node(1), Some(rate(1.0, 0.0)));
+        assert_eq!(rates.for_node(2), None);
         // A clock that jumps back gives no negative rate.
         rates.add(&sample(1, &[(1, 30, 0)]));
-        assert_eq!(rates.of(1), None);
+        assert_eq!(rates.for_node(1), None);
     }
 }

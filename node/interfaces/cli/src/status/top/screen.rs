@@ -111,7 +111,7 @@ impl Screen {
             let known = |text: String| {
                 if node.reachable { text } else { "-".to_owned() }
             };
-            let rate = self.rates.of(node.id);
+            let rate = self.rates.for_node(node.id);
             table.add_row(vec![
                 node.name.clone(),
                 node.region.clone(),

@@ -97,8 +97,8 @@ impl From<Summary> for Domain {
             primary: domain.primary,
             plan: text(domain.plan),
             extra_steps: domain.extra_steps,
-            settings: Settings::of(&domain.policy),
-            own_settings: Settings::of(&domain.own),
+            settings: Settings::from_policy(&domain.policy),
+            own_settings: Settings::from_policy(&domain.own),
             warnings: Vec::from_iter(Limit::Quota.warning(domain.policy.quota_bytes)),
             source: domain.source.map(Source::from),
             proof: match domain.stage {
@@ -117,7 +117,7 @@ impl From<Summary> for Domain {
 }
 
 pub(super) async fn read(portal: &Portal, name: &str) -> Result<Json<Domain>, Failure> {
-    Ok(Json(Summary::of(&portal.cluster, name).await?.into()))
+    Ok(Json(Summary::load(&portal.cluster, name).await?.into()))
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -102,7 +102,7 @@ pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
 
 /// The audit's name for the request's token. `None`: the token is valid for no scope.
 pub(crate) fn provider_of(portal: &Portal, parts: &Parts) -> Option<String> {
-    let Client(from) = Client::of(parts).ok()?;
+    let Client(from) = Client::from_parts(parts).ok()?;
     let text = token(parts).ok()?;
     let view = portal.cluster.view();
     let with = |scope| operator_token::bearer(&view, &text, scope, from, now()).ok();
@@ -129,7 +129,7 @@ impl<const SCOPE: usize, Q: DeserializeOwned + Send> FromRequestParts<Arc<Portal
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Failure> {
-        let Client(from) = Client::of(parts)?;
+        let Client(from) = Client::from_parts(parts)?;
         let text = token(parts)?;
         let token = operator_token::bearer(&portal.cluster.view(), &text, SCOPE, from, now())?;
         let who = name_of(&token);

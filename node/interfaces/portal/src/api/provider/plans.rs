@@ -9,7 +9,7 @@ use holdfast_operations::Error;
 use holdfast_operations::accounts::operator_token::{PLANS, READ};
 use holdfast_operations::domains::settings::SETTINGS;
 use holdfast_operations::domains::state::quota::Limit;
-use holdfast_operations::provider::plans::{self, Wanted};
+use holdfast_operations::provider::plans::{self, PlanRequest};
 use holdfast_proto::with_plan_settings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ impl From<holdfast_ledger::Plan> for Plan {
         Self {
             warnings: of_quota.into_iter().chain(of_step).collect(),
             terms: PlanTerms {
-                settings: Some(Settings::of(&plan.settings())),
+                settings: Some(Settings::from_policy(&plan.settings())),
                 currency: Some(plan.currency),
                 price: Some(plan.price),
                 step_bytes: Some(plan.step_bytes),
@@ -127,11 +127,11 @@ pub(super) async fn set(
         reading: terms.reading,
         ..PlanChange::default()
     };
-    let wanted = Wanted {
+    let wanted = PlanRequest {
         is_new: query::plan(&portal.cluster.view(), &name)?.is_none(),
         name: name.clone(),
         change: with_plan_settings!(change, policy),
-        ..Wanted::default()
+        ..PlanRequest::default()
     };
     plans::set(&portal.cluster, &who.person, wanted).await?;
     read(&portal, &name)

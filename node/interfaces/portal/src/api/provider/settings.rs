@@ -15,7 +15,7 @@ use crate::web::Problem;
 pub(super) struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    pub(super) fn of(policy: &PolicyChange) -> Self {
+    pub(super) fn from_policy(policy: &PolicyChange) -> Self {
         let named = SETTINGS
             .iter()
             .filter_map(|it| Some((it.flag().to_owned(), it.text(policy)?)));
@@ -69,8 +69,8 @@ mod tests {
 
     #[test]
     fn a_setting_that_is_newer_than_0_3_0_appears_only_where_it_is_set() {
-        let of_domain = Settings::of(&holdfast_ledger::Policy::default().complete());
-        let of_plan = Settings::of(&holdfast_ledger::settings_of_every_plan());
+        let of_domain = Settings::from_policy(&holdfast_ledger::Policy::default().complete());
+        let of_plan = Settings::from_policy(&holdfast_ledger::settings_of_every_plan());
         for key in of_domain.0.keys().chain(of_plan.0.keys()) {
             let is_known = OF_0_3_0.split(' ').any(|known| known == key);
             assert!(

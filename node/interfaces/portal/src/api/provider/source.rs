@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_operations::accounts::operator_token::DOMAINS;
-use holdfast_operations::domains::recipient_source::change::{self, Shown};
+use holdfast_operations::domains::recipient_source::change::{self, SourceView};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -94,8 +94,8 @@ pub(super) struct Source {
     error: Option<String>,
 }
 
-impl From<Shown> for Source {
-    fn from(shown: Shown) -> Self {
+impl From<SourceView> for Source {
+    fn from(shown: SourceView) -> Self {
         Self {
             url: shown.source.url,
             login: text(shown.source.user),

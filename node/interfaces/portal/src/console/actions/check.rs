@@ -56,7 +56,7 @@ pub(super) async fn show(cluster: &Cluster, who: &SignedIn, domain: &Domain) -> 
         }
     });
     render(&Page {
-        frame: Frame::of(who, "/domains"),
+        frame: Frame::new(who, "/domains"),
         name: domain.to_unicode().into_owned(),
         back: domain_page::link(domain.as_str()),
         checkers,

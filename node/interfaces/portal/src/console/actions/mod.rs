@@ -44,7 +44,7 @@ pub(super) enum Action {
 
 impl Action {
     /// Reads the form of a [`Button`].
-    async fn of(cluster: &Cluster, verb: &str, fields: &Fields) -> Result<Self, Error> {
+    async fn parse(cluster: &Cluster, verb: &str, fields: &Fields) -> Result<Self, Error> {
         let name = fields.get("name");
         let queue = || names::parse(cluster, name);
         let id = || message_id(fields.get("id"));
@@ -119,7 +119,7 @@ pub(super) async fn run(
 ) -> Answer {
     who.may_act()?;
     let (cluster, person) = (&console.cluster, &who.person());
-    let action = Action::of(cluster, &verb, &fields).await?;
+    let action = Action::parse(cluster, &verb, &fields).await?;
     let mut done = verb.as_str();
     match &action {
         Action::Check(domain) => return check::show(cluster, &who, domain).await,
@@ -235,7 +235,7 @@ pub(super) async fn ask(
         Err(refusal) => (refusal.status, refusal.lines),
     };
     let page = render(&DrainQuestion {
-        frame: Frame::of(&who, "/"),
+        frame: Frame::new(&who, "/"),
         back: nodes::link(&name),
         name,
         is_safe: status.is_success(),

@@ -29,7 +29,7 @@ pub(super) async fn ask(cluster: &Cluster, who: &SignedIn, name: &str) -> Answer
     let domain = names::current_record(cluster, name).await?.name;
     let pause = query::policy(&cluster.view(), &domain)?.pause();
     let pause = pause.ok_or_else(|| Error::conflict("the pause has ended already"))?;
-    let frame = Frame::of(who, "/domains");
+    let frame = Frame::new(who, "/domains");
     let question = cluster.read_long(move |view| {
         Ok(Question {
             frame,

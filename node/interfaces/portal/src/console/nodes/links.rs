@@ -36,13 +36,13 @@ pub(super) enum LinkState {
 pub(super) fn between(nodes: &[NodeStatus], round_trips: &RoundTrips) -> Vec<Link> {
     let pairs =
         (0..nodes.len()).flat_map(|one| (one + 1..nodes.len()).map(move |other| [one, other]));
-    let mut links = Vec::from_iter(pairs.map(|ends| Link::of(nodes, ends, round_trips)));
+    let mut links = Vec::from_iter(pairs.map(|ends| Link::between(nodes, ends, round_trips)));
     links.sort_by_key(|link| link.state);
     links
 }
 
 impl Link {
-    fn of(nodes: &[NodeStatus], ends: [usize; 2], round_trips: &RoundTrips) -> Self {
+    fn between(nodes: &[NodeStatus], ends: [usize; 2], round_trips: &RoundTrips) -> Self {
         let mut pair = ends.map(|at| &nodes[at]);
         pair.sort_by(|left, right| left.name.cmp(&right.name));
         let [one, other] = pair;

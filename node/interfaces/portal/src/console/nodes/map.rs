@@ -58,7 +58,7 @@ struct Line {
 
 impl Map {
     /// `None`: a single node has no links.
-    pub(in crate::console) fn of(nodes: &[NodeStatus], watch: &Watch) -> Option<Self> {
+    pub(in crate::console) fn new(nodes: &[NodeStatus], watch: &Watch) -> Option<Self> {
         (nodes.len() > 1).then(|| Self::draw(nodes.to_vec(), &watch.round_trips()))
     }
 
@@ -71,14 +71,14 @@ impl Map {
             links
                 .iter()
                 .rev()
-                .map(|link| Line::of(link, &nodes, &points)),
+                .map(|link| Line::new(link, &nodes, &points)),
         );
         Self {
             view_box: view_box(&points),
             boxes: nodes
                 .iter()
                 .zip(points)
-                .map(|(node, at)| NodeBox::of(node, at))
+                .map(|(node, at)| NodeBox::new(node, at))
                 .collect(),
             lines,
             verdict: verdict(&links),
@@ -88,7 +88,7 @@ impl Map {
 }
 
 impl NodeBox {
-    fn of(node: &NodeStatus, at: Point) -> Self {
+    fn new(node: &NodeStatus, at: Point) -> Self {
         let words = Words::from(node);
         Self {
             at,
@@ -100,7 +100,7 @@ impl NodeBox {
 }
 
 impl Line {
-    fn of(link: &Link, nodes: &[NodeStatus], points: &[Point]) -> Self {
+    fn new(link: &Link, nodes: &[NodeStatus], points: &[Point]) -> Self {
         let [one, other] = link.ends;
         let (from, to) = (points[one], points[other]);
         let steps = (other - one).min(nodes.len() - (other - one));

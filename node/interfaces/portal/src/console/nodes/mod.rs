@@ -31,13 +31,13 @@ pub(super) fn link(name: &str) -> String {
 }
 
 pub(super) fn by_region(console: &Console, nodes: &[NodeStatus]) -> Vec<Node> {
-    let mut nodes = Vec::from_iter(nodes.iter().map(|node| Node::of(console, node)));
+    let mut nodes = Vec::from_iter(nodes.iter().map(|node| Node::from_status(console, node)));
     nodes.sort_by(|left, right| left.status.region.cmp(&right.status.region));
     nodes
 }
 
 impl Node {
-    fn of(console: &Console, node: &NodeStatus) -> Self {
+    fn from_status(console: &Console, node: &NodeStatus) -> Self {
         let since = match faults(node).next() {
             Some(fault) if [&DIVERGED, &SILENT, &BEHIND].contains(&fault) => {
                 Some(console.watch.since(node, now()))

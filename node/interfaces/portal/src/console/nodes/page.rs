@@ -81,10 +81,10 @@ pub(in crate::console) async fn show(
     let mut links = links::between(&all.nodes, &console.watch.round_trips());
     links.retain(|link| link.ends.contains(&at));
     let incidents = all.incidents.iter().filter(|it| it.node == status.name);
-    let node = Node::of(&console, status);
+    let node = Node::from_status(&console, status);
     let alert = faults(status).next().and_then(|fault| fault.alert);
     render(&Page {
-        frame: Frame::of(&who, "/"),
+        frame: Frame::new(&who, "/"),
         runbook: alert.map(|alert| (alert, runbooks::title(alert))),
         may_stop,
         maintenance,

@@ -52,7 +52,7 @@ pub(super) enum Since {
 impl Watch {
     /// Asks all nodes regularly. Never returns.
     pub(in crate::console) async fn poll(&self, cluster: &Cluster) {
-        let mut ticker = Ticker::of("nodes");
+        let mut ticker = Ticker::for_task("nodes");
         loop {
             let reports = cluster.reports().await;
             let mut conditions = Vec::new();
@@ -61,7 +61,7 @@ impl Watch {
                 let id = report.member.id.0;
                 conditions.push((
                     id,
-                    Condition::of(report.status.is_ok(), fitness.is_current()),
+                    Condition::new(report.status.is_ok(), fitness.is_current()),
                 ));
                 for trip in report.status.iter().flat_map(|status| &status.round_trips) {
                     round_trips.insert((id, trip.node), trip.micros);
@@ -74,7 +74,7 @@ impl Watch {
 
     /// Since when the node has been silent, behind or current. `node` may be newer than the last look.
     pub(super) fn since(&self, node: &NodeStatus, now: Timestamp) -> Since {
-        let condition = Condition::of(node.reachable, node.current);
+        let condition = Condition::new(node.reachable, node.current);
         let seen = self.0.lock().since(node.id, condition, now);
         let told = Timestamp(now.0.saturating_sub(node.behind_ms));
         match seen {
@@ -94,7 +94,7 @@ impl Watch {
 }
 
 impl Condition {
-    fn of(answers: bool, is_current: bool) -> Self {
+    fn new(answers: bool, is_current: bool) -> Self {
         match (answers, is_current) {
             (false, _) => Self::Silent,
             (true, false) => Self::Behind,

@@ -9,7 +9,7 @@ use holdfast_ledger::customers::colleague::Invitation;
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::{Refusal, query};
 use holdfast_mail::Domain;
-use holdfast_operations::accounts::PASSWORD_OCTETS_MIN;
+use holdfast_operations::accounts::PASSWORD_BYTES_MIN;
 use holdfast_operations::self_service::{self, DomainActor};
 use holdfast_operations::{Error, Person};
 
@@ -54,7 +54,7 @@ pub(crate) async fn ask(
         frame: Frame::anonymous(),
         about: domain.to_unicode().into_owned(),
         invitation,
-        password_min: PASSWORD_OCTETS_MIN,
+        password_min: PASSWORD_BYTES_MIN,
     })
 }
 

@@ -19,7 +19,7 @@ use holdfast_ledger::customers::account::{AccessToken, Account, AccountChange, S
 use holdfast_ledger::{Command, level, query};
 use holdfast_mail::Timestamp;
 use holdfast_operations::accounts::{
-    Attempt, Enrolment, Interface, NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN, code_fits,
+    Attempt, Enrolment, Interface, NewToken, PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN, code_fits,
 };
 use qrcode::QrCode;
 use qrcode::render::svg;
@@ -67,9 +67,9 @@ pub(crate) struct Parameters {
 }
 
 impl Page {
-    fn of(who: &SignedIn, account: &Account) -> Self {
+    fn new(who: &SignedIn, account: &Account) -> Self {
         Self {
-            frame: Frame::of(who, "", "account"),
+            frame: Frame::new(who, "", "account"),
             has_new_password: false,
             recovery_address: account.reset_address.clone(),
             is_linked: who.session.link.is_some(),
@@ -80,7 +80,7 @@ impl Page {
             notice: "",
             new_token: String::new(),
             offer: None,
-            password_min: PASSWORD_OCTETS_MIN,
+            password_min: PASSWORD_BYTES_MIN,
         }
     }
 }
@@ -89,7 +89,7 @@ pub(crate) async fn show(
     who: SignedIn,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
-    let mut page = Page::of(&who, &who.session.account);
+    let mut page = Page::new(&who, &who.session.account);
     page.has_new_password = parameters.done == "password" && !page.is_linked;
     page.notice = match parameters.done.as_str() {
         "password" => "Your password was changed. All other browsers were signed out.",
@@ -124,9 +124,9 @@ pub(crate) async fn confirm(portal: &Portal, posted: &Posted) -> Result<(), Prob
 }
 
 pub(crate) fn new_password(new: &str) -> Result<&str, Problem> {
-    if !(PASSWORD_OCTETS_MIN..=PASSWORD_OCTETS_MAX).contains(&new.len()) {
+    if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&new.len()) {
         return Err(Problem::Wrong(format!(
-            "a password must have {PASSWORD_OCTETS_MIN} to {PASSWORD_OCTETS_MAX} characters"
+            "a password must have {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} characters"
         )));
     }
     Ok(new)
@@ -193,9 +193,9 @@ pub(crate) async fn codes(
 fn offer(who: &SignedIn, secret: Option<Vec<u8>>) -> Result<Response, Problem> {
     let account = &who.session.account;
     let again = secret.is_some();
-    let mut page = Page::of(who, account);
+    let mut page = Page::new(who, account);
     let offered = match secret {
-        Some(secret) => Enrolment::of(secret, &account.name, page.frame.provider()),
+        Some(secret) => Enrolment::from_secret(secret, &account.name, page.frame.provider()),
         None => Enrolment::new(&account.name, page.frame.provider())?,
     };
     let code = QrCode::new(&offered.uri).map_err(Problem::unable)?;
@@ -250,7 +250,7 @@ pub(crate) async fn tokens(
         change(&portal, &posted.who, AccountChange::RemoveToken(id)).await?;
         return Err(Problem::NotSignedIn);
     };
-    let mut page = Page::of(&posted.who, &current);
+    let mut page = Page::new(&posted.who, &current);
     page.new_token = new.text;
     render(&page)
 }

@@ -60,7 +60,7 @@ fn page(
     let account = &who.session.account;
     let prepared = is_prepared(portal, &account.name)?;
     render(&Page {
-        frame: Frame::of(who, "", "account"),
+        frame: Frame::new(who, "", "account"),
         problem,
         typed: typed.to_owned(),
         is_offered: prepared.is_some(),

@@ -11,7 +11,7 @@ use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::account::reset::LINK_TIME;
 use holdfast_ledger::level;
 use holdfast_operations::accounts::reset::{NewPassword, Resets};
-use holdfast_operations::accounts::{NotSignedIn, PASSWORD_OCTETS_MIN};
+use holdfast_operations::accounts::{NotSignedIn, PASSWORD_BYTES_MIN};
 
 use super::{new_password, sign_in};
 use crate::customer::session::Fields;
@@ -129,6 +129,6 @@ fn password_page(account: Account, is_code_wrong: bool) -> Result<Response, Prob
         has_totp: account.second_factor.is_some(),
         name: account.name,
         is_code_wrong,
-        password_min: PASSWORD_OCTETS_MIN,
+        password_min: PASSWORD_BYTES_MIN,
     })
 }

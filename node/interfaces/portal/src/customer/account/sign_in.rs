@@ -27,7 +27,7 @@ struct Page {
 
 /// The page that the client wanted before it had to sign in.
 #[derive(serde::Deserialize)]
-pub(crate) struct Wanted {
+pub(crate) struct ReturnPath {
     #[serde(default)]
     next: String,
 }
@@ -56,7 +56,7 @@ pub(crate) async fn remember_page(request: Request, next: Next) -> Response {
 
 pub(crate) async fn form(
     who: Result<SignedIn, Problem>,
-    Query(wanted): Query<Wanted>,
+    Query(wanted): Query<ReturnPath>,
 ) -> Result<Response, Problem> {
     if who.is_ok() {
         return Ok(Redirect::to(safe_path(&wanted.next)).into_response());

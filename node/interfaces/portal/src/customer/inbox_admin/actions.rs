@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::customers::inbox::{
-    ALIASES_MAX, INBOXES_MAX, LinkState, NAME_OCTETS_MAX, PeopleCounts, is_name,
+    ALIASES_MAX, INBOXES_MAX, LinkState, NAME_BYTES_MAX, PeopleCounts, is_name,
 };
 use holdfast_ledger::{Command, Refusal, query};
 use holdfast_mail::Domain;
@@ -64,7 +64,7 @@ pub(super) async fn post(
     };
     let refused = match action.run().await {
         Ok(response) => return Ok(response),
-        Err(problem) => Refused::of(problem)?,
+        Err(problem) => Refused::from_problem(problem)?,
     };
     let mut page = action.page().await?;
     refused.show(|problem| {
@@ -125,7 +125,7 @@ impl Action<'_> {
                 account: self.who.session.account.name.clone(),
                 name,
             },
-            "aliases" if name.len() <= NAME_OCTETS_MAX => Command::SetAliases {
+            "aliases" if name.len() <= NAME_BYTES_MAX => Command::SetAliases {
                 aliases: typed_mailboxes(&domain, fields.get("aliases"), ALIASES_MAX)?,
                 domain,
                 name,
@@ -137,16 +137,16 @@ impl Action<'_> {
     }
 
     fn frame(&self) -> Frame {
-        Frame::of(self.who, self.domain.as_str(), "inboxes")
+        Frame::new(self.who, self.domain.as_str(), "inboxes")
     }
 
     async fn page(&self) -> Result<Page, Problem> {
-        Page::of(self.portal, self.who, self.domain, Filter::default(), None).await
+        Page::new(self.portal, self.who, self.domain, Filter::default(), None).await
     }
 
     async fn lifetime(&self) -> Result<LinkLifetime, Problem> {
         let hours = self.fields.number("hours")?;
-        Ok(LinkLifetime::of(&self.portal.cluster, hours).await?)
+        Ok(LinkLifetime::from_hours(&self.portal.cluster, hours).await?)
     }
 
     async fn hand_out(&self, handout: Handout) -> Result<Response, Problem> {
@@ -232,7 +232,8 @@ impl Action<'_> {
 
     async fn ask_before_mailing_again(&self) -> Result<Response, Problem> {
         let counts = self.counts().await?;
-        let waiting = people(counts.of(LinkState::Mailed) + counts.of(LinkState::NotMailed));
+        let waiting =
+            people(counts.in_state(LinkState::Mailed) + counts.in_state(LinkState::NotMailed));
         let effect = "Each person who has not opened their inbox gets a new link, unless the last one has bounced. Earlier \
                       links stay valid.";
         render(&Question {
@@ -248,7 +249,7 @@ impl Action<'_> {
     }
 
     async fn ask(&self, ending: &Ending) -> Result<Response, Problem> {
-        let effect = match self.counts().await?.of(LinkState::InUse) {
+        let effect = match self.counts().await?.in_state(LinkState::InUse) {
             0 => "All links end for good. None of them is in use.".to_owned(),
             number => format!(
                 "All links end for good. This signs out {} at once.",

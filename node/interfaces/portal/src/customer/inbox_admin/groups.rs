@@ -100,7 +100,7 @@ pub(super) async fn list(
 
 impl Page {
     /// The form has no members if no group has this address.
-    async fn of(admin: &Admin, typed: &str) -> Result<Self, KvError> {
+    async fn new(admin: &Admin, typed: &str) -> Result<Self, KvError> {
         let address = local_part(&admin.domain, typed).unwrap_or_else(|| typed.to_lowercase());
         let mut groups = all(admin).await?.into_iter();
         let group = groups.find(|group| to_unicode(&group.address) == to_unicode(&address));
@@ -133,7 +133,7 @@ pub(super) async fn show(
     admin: Admin,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
-    render(&Page::of(&admin, &parameters.address).await?)
+    render(&Page::new(&admin, &parameters.address).await?)
 }
 
 pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Problem> {
@@ -152,7 +152,7 @@ pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Pro
         return Ok(redirect(&admin.domain, "/groups?done=remove"));
     }
     admin.portal.cluster.read_barrier().await;
-    let page = Page::of(&admin, &form.address).await?;
+    let page = Page::new(&admin, &form.address).await?;
     let saved = match fields.get("version") {
         _ if !form.members.contains(char::is_alphanumeric) => {
             Err(Problem::Wrong("name at least one member".to_owned()))
@@ -168,7 +168,7 @@ pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Pro
     };
     match saved {
         Ok(()) => Ok(redirect(&admin.domain, "/groups?done=save")),
-        Err(problem) => Refused::of(problem)?.show(|problem| Page {
+        Err(problem) => Refused::from_problem(problem)?.show(|problem| Page {
             form,
             problem,
             ..page

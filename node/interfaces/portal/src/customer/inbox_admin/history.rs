@@ -111,7 +111,7 @@ pub(super) async fn show(
         }
     }
     render(&Page {
-        frame: Frame::of(&who, record.name.as_str(), "inboxes"),
+        frame: Frame::new(&who, record.name.as_str(), "inboxes"),
         has_gap,
         pruned_until: (cut_ms > record.created_at.0).then_some(Timestamp(cut_ms)),
         older,

@@ -28,7 +28,7 @@ struct Page {
 }
 
 impl Page {
-    fn of(admin: &Admin) -> Result<Self, Problem> {
+    fn new(admin: &Admin) -> Result<Self, Problem> {
         Ok(Self {
             frame: admin.frame(),
             source: Source::read(&admin.portal.cluster.view(), &admin.domain)?,
@@ -103,7 +103,7 @@ fn headline(joining: usize, changed: usize, missing: &[String]) -> String {
 }
 
 pub(super) async fn show(admin: Admin) -> Result<Response, Problem> {
-    render(&Page::of(&admin)?)
+    render(&Page::new(&admin)?)
 }
 
 pub(super) async fn change(
@@ -117,8 +117,8 @@ pub(super) async fn change(
         _ => propose(&admin, fields, &memory).await,
     };
     done.or_else(|problem| {
-        let page = Page::of(&admin)?;
-        Refused::of(problem)?.show(|problem| Page { problem, ..page })
+        let page = Page::new(&admin)?;
+        Refused::from_problem(problem)?.show(|problem| Page { problem, ..page })
     })
 }
 

@@ -98,7 +98,7 @@ pub(super) async fn show(
     if parameters.fill.is_some() {
         memory.enlarge(INBOXES.memory).await?;
     }
-    let mut page = Page::of(&portal, &who, &domain, filter, parameters.fill).await?;
+    let mut page = Page::new(&portal, &who, &domain, filter, parameters.fill).await?;
     page.result = result(&parameters.done, parameters.n);
     render(&page)
 }
@@ -128,7 +128,7 @@ pub(super) fn result(done: &str, mailed: u64) -> String {
 }
 
 impl Page {
-    pub(super) async fn of(
+    pub(super) async fn new(
         portal: &Portal,
         who: &SignedIn,
         domain: &Domain,
@@ -138,7 +138,7 @@ impl Page {
         let verdict = portal.dmarc.awaited(&portal.cluster, domain).await?;
         let issuer = query::issuer(&portal.cluster.view(), domain)?;
         let mut page = Self {
-            frame: Frame::of(who, domain.as_str(), "inboxes"),
+            frame: Frame::new(who, domain.as_str(), "inboxes"),
             may_read: who.session.account.may_read,
             level: portal.cluster.level(),
             verdict,
@@ -197,7 +197,7 @@ impl Page {
             // A requested link cannot be prolonged before it is used, and the key of a sign-in never.
             let keys = inbox.keys.iter().filter(|it| it.issuer.is_none());
             for key in keys.filter(|it| !it.is_requested || it.used_at.is_some()) {
-                let validity = Validity::of(view, domain, key, now)?;
+                let validity = Validity::read(view, domain, key, now)?;
                 self.validity = self.validity.into_iter().chain(validity).min();
             }
             let is_unconfirmed = inbox.private.is_some()
@@ -311,7 +311,7 @@ mod tests {
                     LinkState::Mailed => 350 - not_mailed,
                     _ => 10,
                 }),
-                rows: vec![Row::of(&domain, &inbox, LinkState::Bounced)],
+                rows: vec![Row::new(&domain, &inbox, LinkState::Bounced)],
                 pager: Pager::new("/", 2, 400),
             },
             automatic: Some(AutomaticLinks {

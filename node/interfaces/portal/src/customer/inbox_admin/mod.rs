@@ -106,7 +106,7 @@ impl FromRequestParts<Arc<Portal>> for Admin {
 
 impl Admin {
     fn frame(&self) -> Frame {
-        Frame::of(&self.who, self.domain.as_str(), "inboxes")
+        Frame::new(&self.who, self.domain.as_str(), "inboxes")
     }
 
     /// A person's aliases can reach all domains of the account, so the session must have them all.
@@ -149,7 +149,7 @@ struct Refused {
 
 impl Refused {
     /// Fails with a problem that another attempt in the same form cannot solve.
-    fn of(problem: Problem) -> Result<Self, Problem> {
+    fn from_problem(problem: Problem) -> Result<Self, Problem> {
         match problem {
             Problem::Wrong(_) | Problem::BadQuery(_) | Problem::Unable(_) => Ok(Self {
                 status: problem.status(),

@@ -68,13 +68,13 @@ impl Stored {
     ) -> Result<Self, KvError> {
         let mut links = Vec::new();
         for key in inbox.keys.iter().rev() {
-            if let Some(validity) = Validity::of(view, domain, key, now)? {
+            if let Some(validity) = Validity::read(view, domain, key, now)? {
                 let key = key.clone();
                 links.push(ValidLink { key, validity });
             }
         }
         Ok(Self {
-            label: Label::of(query::link_state(view, domain, &inbox, now)?),
+            label: Label::from_state(query::link_state(view, domain, &inbox, now)?),
             bounce: inbox.bounce().map(shown),
             links,
             bound_since: query::issuer(view, domain)?.and_then(|it| inbox.bound_since(&it.id)),
@@ -87,7 +87,7 @@ impl Stored {
 
 impl Page {
     /// The form is empty if no person has this mailbox.
-    async fn of(admin: &Admin, mailbox: &str) -> Result<Self, KvError> {
+    async fn new(admin: &Admin, mailbox: &str) -> Result<Self, KvError> {
         let cluster = &admin.portal.cluster;
         let mut page = Self {
             frame: admin.frame(),
@@ -138,7 +138,7 @@ pub(super) async fn show(
     admin: Admin,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
-    let mut page = Page::of(&admin, &parameters.mailbox).await?;
+    let mut page = Page::new(&admin, &parameters.mailbox).await?;
     if page.stored.is_none() && !parameters.mailbox.is_empty() {
         return Err(Problem::NotFound);
     }
@@ -174,7 +174,7 @@ async fn save(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
         is_disabled: fields.get("disabled") == "yes",
     };
     admin.portal.cluster.read_barrier().await;
-    let page = Page::of(admin, if form.is_new { "" } else { &form.mailbox }).await?;
+    let page = Page::new(admin, if form.is_new { "" } else { &form.mailbox }).await?;
     let saved = if page.version == fields.get("version") {
         let saved = admin.editor()?.set_person(form.clone()).await;
         saved.map_err(Problem::from)
@@ -189,7 +189,7 @@ async fn save(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
             let path = person_path(&admin.domain, &mailbox);
             Ok(Redirect::to(&format!("{path}&saved=true")).into_response())
         }
-        Err(problem) => Refused::of(problem)?.show(|problem| Page {
+        Err(problem) => Refused::from_problem(problem)?.show(|problem| Page {
             form,
             problem,
             ..page

@@ -27,7 +27,7 @@ pub(super) struct Label {
 }
 
 impl Label {
-    pub(super) fn of(state: LinkState) -> Self {
+    pub(super) fn from_state(state: LinkState) -> Self {
         let (rank, id, text) = match state {
             LinkState::InUse => (0, "in-use", "In use"),
             LinkState::Mailed => (1, "mailed", "Mailed"),
@@ -76,7 +76,7 @@ impl Count {
     /// The states that an administrator causes are shown only if a person is in them.
     pub(super) fn all(number_in: impl Fn(LinkState) -> u64) -> Vec<Self> {
         let mut states = LinkState::ALL;
-        states.sort_by_key(|state| Label::of(*state).rank);
+        states.sort_by_key(|state| Label::from_state(*state).rank);
         let mut counts = Vec::new();
         let mut offset = 0;
         for state in states {
@@ -84,7 +84,7 @@ impl Count {
             if number > 0 || !matches!(state, LinkState::Revoked | LinkState::Disabled) {
                 counts.push(Self {
                     state,
-                    label: Label::of(state),
+                    label: Label::from_state(state),
                     number,
                     offset,
                 });
@@ -112,7 +112,7 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn of(domain: &Domain, inbox: &Inbox, state: LinkState) -> Self {
+    pub(super) fn new(domain: &Domain, inbox: &Inbox, state: LinkState) -> Self {
         let aliases = Vec::from_iter(inbox.aliases.iter().map(|it| shown(&to_unicode(it))));
         let private = inbox.private.as_ref();
         Self {
@@ -124,7 +124,7 @@ impl Row {
             is_bound: false,
             addresses: some_of(&aliases, ADDRESSES_SHOWN),
             private: private.map_or_else(String::new, |it| shown(&to_unicode(&it.address))),
-            label: Label::of(state),
+            label: Label::from_state(state),
         }
     }
 }
@@ -161,7 +161,8 @@ impl Table {
     ) -> Result<Self, KvError> {
         let search = Search::new(domain, &filter.q);
         let is_wanted = |inbox: &Inbox, state: LinkState| {
-            (filter.state.is_empty() || filter.state == Label::of(state).id) && search.finds(inbox)
+            (filter.state.is_empty() || filter.state == Label::from_state(state).id)
+                && search.finds(inbox)
         };
         let read = |skipped| query::people_page(view, domain, now, is_wanted, skipped, PAGE_ROWS);
         let mut page = read(rows_before(filter.page))?;
@@ -178,11 +179,11 @@ impl Table {
             rows.push(Row {
                 is_handed_out: needs_link && is_handed_out(view, domain, inbox, now)?,
                 is_bound: issuer.is_some_and(|id| inbox.bound_since(&id).is_some()),
-                ..Row::of(domain, inbox, *state)
+                ..Row::new(domain, inbox, *state)
             });
         }
         Ok(Self {
-            counts: Count::all(|state| page.counts.of(state)),
+            counts: Count::all(|state| page.counts.in_state(state)),
             rows,
             pager,
             filter,

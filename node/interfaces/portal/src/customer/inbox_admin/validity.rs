@@ -12,7 +12,7 @@ pub(super) struct Validity {
 
 impl Validity {
     /// `None`: the link has ended.
-    pub(super) fn of(
+    pub(super) fn read(
         view: &dyn KvRead,
         domain: &Domain,
         key: &Key,

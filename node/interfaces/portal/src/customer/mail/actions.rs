@@ -61,7 +61,7 @@ pub(super) struct LastAction {
 }
 
 impl LastAction {
-    pub(super) fn of(parameters: &Parameters) -> Option<Self> {
+    pub(super) fn from_parameters(parameters: &Parameters) -> Option<Self> {
         let messages = count(parameters.n, "message");
         let are = count_is(parameters.n, "message");
         let mut text = match disposal(&parameters.done)? {
@@ -140,7 +140,7 @@ pub(crate) async fn post(
         base: format!("/d/{}", domain.own_name()),
         rights: Rights::account(&portal.cluster.view(), &domain, &posted.who.session.account)?,
         domain,
-        list: List::of(fields.get("state"), fields.get("missed"), fields.get("q"))?,
+        list: List::parse(fields.get("state"), fields.get("missed"), fields.get("q"))?,
         verb,
         how: disposal(verb).ok_or_else(no_action)?,
     };
@@ -318,7 +318,7 @@ impl Form<'_> {
         added: &[(&str, String)],
     ) -> Question {
         Question {
-            frame: Frame::of(&self.posted.who, self.domain.as_str(), "mail"),
+            frame: Frame::new(&self.posted.who, self.domain.as_str(), "mail"),
             title,
             sentences,
             messages: Vec::new(),
@@ -418,7 +418,7 @@ fn unnotified_by_hand(
 ) -> Result<Option<Note>, KvError> {
     let why = query::envelope(view, row.id)?.and_then(|envelope| {
         let mut all = row.recipients.iter();
-        all.find_map(|to| Silence::of(&envelope, to.index, Cause::ByHand, false, level))
+        all.find_map(|to| Silence::for_recipient(&envelope, to.index, Cause::ByHand, false, level))
     });
     Ok(why.map(|why| Note {
         text: format!("The sender will not be told: {why}.").into(),
@@ -469,7 +469,7 @@ mod tests {
                 gone,
                 ..Parameters::default()
             };
-            let last = LastAction::of(&parameters).unwrap();
+            let last = LastAction::from_parameters(&parameters).unwrap();
             (last.is_failure, last.text)
         };
         assert_eq!(

@@ -67,7 +67,7 @@ struct List {
 
 impl List {
     /// By default, the page shows queued mail.
-    fn of(state: &str, missed: &str, search: &str) -> Result<Self, Problem> {
+    fn parse(state: &str, missed: &str, search: &str) -> Result<Self, Problem> {
         let is_all = state == ALL;
         let state = match state {
             "" | ALL => MailState::Queued,
@@ -126,7 +126,7 @@ impl List {
         }
         if !self.search.is_empty() {
             path.push_str("&q=");
-            path.extend(self.search.bytes().map(|octet| format!("%{octet:02X}")));
+            path.extend(self.search.bytes().map(|byte| format!("%{byte:02X}")));
         }
         path
     }
@@ -181,7 +181,7 @@ pub(crate) async fn list(
     Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
-    let list = List::of(&parameters.state, &parameters.missed, &parameters.q)?;
+    let list = List::parse(&parameters.state, &parameters.missed, &parameters.q)?;
     let domain = &record.name;
     let account = &who.session.account;
     let rights = Rights::account(&portal.cluster.view(), domain, account)?;
@@ -202,7 +202,7 @@ pub(crate) async fn list(
     prepare_index(
         &portal.cluster,
         domain,
-        all_states().map(|state| tally.of(state)).sum(),
+        all_states().map(|state| tally.in_state(state)).sum(),
     );
     let (rows, copies) = (page.rows, portal.copies.clone());
     // A message can have recipients in a thousand domains.
@@ -217,7 +217,7 @@ pub(crate) async fn list(
     };
     let has_fates = portal.cluster.level() >= level::FATES;
     render(&Page {
-        frame: Frame::of(&who, domain.as_str(), "mail"),
+        frame: Frame::new(&who, domain.as_str(), "mail"),
         tabs: tabs(&list, &tally),
         about: about(&list, &policy, has_fates),
         buttons: actions::buttons(
@@ -230,7 +230,7 @@ pub(crate) async fn list(
         common_cause,
         next: page.next.map(|seq| seq.0),
         rejected,
-        last: LastAction::of(&parameters),
+        last: LastAction::from_parameters(&parameters),
         list,
     })
 }
@@ -298,9 +298,9 @@ fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
         is_open: (state, is_all) == (list.state, list.is_all),
         messages: if list.search.is_empty() { messages } else { 0 },
     };
-    let offered =
-        all_states().filter(|it| [MailState::Queued, list.state].contains(it) || tally.of(*it) > 0);
-    let offered = offered.map(|state| tab(state.title(), state, false, tally.of(state)));
+    let offered = all_states()
+        .filter(|it| [MailState::Queued, list.state].contains(it) || tally.in_state(*it) > 0);
+    let offered = offered.map(|state| tab(state.title(), state, false, tally.in_state(state)));
     offered
         .chain([tab("All", MailState::Queued, true, 0)])
         .collect()
@@ -358,9 +358,12 @@ mod tests {
 
     #[test]
     fn a_form_leads_back_to_the_same_search() {
-        let list = List::of("dropped", "yes", " a&\u{fc}\n").unwrap();
+        let list = List::parse("dropped", "yes", " a&\u{fc}\n").unwrap();
         assert_eq!(list.path(), "mail?state=dropped&missed=yes&q=%61%26%C3%BC");
-        assert_eq!(List::of("", "yes", "").unwrap().path(), "mail?state=queued");
-        assert!(List::of("gone", "", "").is_err());
+        assert_eq!(
+            List::parse("", "yes", "").unwrap().path(),
+            "mail?state=queued"
+        );
+        assert!(List::parse("gone", "", "").is_err());
     }
 }

@@ -27,7 +27,7 @@ use crate::reading::progress::{self, Recipient, State as Progress};
 use crate::web::filters;
 
 /// A page ends early after reading this much, or with this many recipients. The person can continue it.
-const READ_OCTETS_MAX: usize = 8 << 20;
+const READ_BYTES_MAX: usize = 8 << 20;
 const RECIPIENTS_MAX: usize = 5_000;
 
 const POSITIONS_AT_ONCE: usize = 256;
@@ -113,7 +113,7 @@ pub(crate) async fn list(
         .read_long(move |view| viewer.page(view, &wanted, now));
     let (messages, next) = read.await?;
     render(&ListPage {
-        frame: Frame::of(&who, domain.as_str(), "mail"),
+        frame: Frame::new(&who, domain.as_str(), "mail"),
         parameters,
         is_kept: portal.cluster.level() >= level::SENT_LISTS,
         listed_for: SENT_LISTED_FOR,
@@ -136,7 +136,7 @@ pub(crate) async fn show(
     let viewer = Viewer::new(&rights, &portal.copies, &domain, account);
     let sent = viewer.at(&view, seq, holdfast_cluster::now())?;
     render(&MessagePage {
-        frame: Frame::of(&who, domain.as_str(), "mail"),
+        frame: Frame::new(&who, domain.as_str(), "mail"),
         sent: sent.ok_or(Problem::NotFound)?,
         may_read: viewer.may_read,
     })
@@ -203,7 +203,7 @@ impl Viewer {
             for seq in positions {
                 if found.len() == PAGE
                     || recipients >= RECIPIENTS_MAX
-                    || view.octets() >= READ_OCTETS_MAX
+                    || view.bytes() >= READ_BYTES_MAX
                 {
                     return Ok((found, Some(before.0)));
                 }
@@ -287,7 +287,8 @@ impl Viewer {
             } else {
                 Reader::Sender
             };
-            let mut recipient = Recipient::of(&to, is_colleague, reader, mail.sent_at, now);
+            let mut recipient =
+                Recipient::from_whereabouts(&to, is_colleague, reader, mail.sent_at, now);
             // A server's reply can name a blind copy.
             if !self.may_read {
                 recipient.answer.clear();

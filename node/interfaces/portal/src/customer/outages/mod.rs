@@ -56,10 +56,10 @@ pub(crate) async fn show(
     let mut reports = Vec::new();
     for outage in all[start..end].iter().rev() {
         let curve = query::outage_curve(&view, &domain, outage, now)?;
-        reports.push(Report::of(outage, &curve, now));
+        reports.push(Report::new(outage, &curve, now));
     }
     render(&Page {
-        frame: Frame::of(&who, domain.as_str(), "outages"),
+        frame: Frame::new(&who, domain.as_str(), "outages"),
         outages: all.len() as u64,
         first_since: all.first().map(|outage| outage.since),
         downtime: all.iter().map(|outage| outage.downtime(now)).sum(),

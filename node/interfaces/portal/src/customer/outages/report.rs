@@ -36,7 +36,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn of(outage: &Outage, curve: &[QueuePoint], now: Timestamp) -> Self {
+    pub(super) fn new(outage: &Outage, curve: &[QueuePoint], now: Timestamp) -> Self {
         let events = events(outage, curve);
         let marks = Vec::from_iter(events.iter().map(|(at, _)| at.0));
         let end = drawn_until(outage, &marks, now);
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn each_event_is_told_and_marked_at_its_time() {
         let curve = [(0, 0, true), (90, 7, false), (100, 0, false)].map(point);
-        let report = Report::of(&night(), &curve, minute(9_000));
+        let report = Report::new(&night(), &curve, minute(9_000));
         let chart = report.chart.unwrap().to_string();
         let expected = [
             (0, "Your server went down"),
@@ -264,7 +264,7 @@ mod tests {
         assert!(chart.contains("7 at most") && chart.contains(r#"x="100" width="720""#));
         assert!(chart.contains("L900 1000L1000 1000"), "{chart}");
         assert_eq!(report.delivery_time, Some(Duration::from_secs(600)));
-        assert!(Report::of(&night(), &[], minute(9_000)).chart.is_none());
+        assert!(Report::new(&night(), &[], minute(9_000)).chart.is_none());
     }
 
     #[test]

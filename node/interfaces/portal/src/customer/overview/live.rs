@@ -46,7 +46,7 @@ pub(crate) async fn stream(
                     return None;
                 };
                 let part = domain_of(&portal, &session.account.domains, &name).and_then(|record| {
-                    let frame = Frame::of(&who, record.name.as_str(), "overview");
+                    let frame = Frame::new(&who, record.name.as_str(), "overview");
                     overview::parts(&portal, &frame, &record)
                 });
                 let Ok(part) = part else { return None };

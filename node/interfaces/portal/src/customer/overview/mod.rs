@@ -96,7 +96,7 @@ fn rules(portal: &Portal, record: &DomainRecord) -> Result<Vec<Sentence>, Proble
 
 /// The result of a form, in the page's address.
 #[derive(serde::Deserialize)]
-pub(crate) struct Done {
+pub(crate) struct OverviewQuery {
     /// When the customer asked for delivery, in milliseconds of Unix time.
     tried: Option<u64>,
     #[serde(default)]
@@ -107,7 +107,7 @@ pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(done): Query<Done>,
+    Query(done): Query<OverviewQuery>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let summary = Summary::read(&portal, &record)?;
@@ -120,7 +120,7 @@ pub(crate) async fn show(
         .transpose()?;
     let is_too_often = done.done == "often";
     render(&Page {
-        frame: Frame::of(&who, record.name.as_str(), "overview"),
+        frame: Frame::new(&who, record.name.as_str(), "overview"),
         steps: first_steps::steps(
             &portal,
             &who.session.account.name,
@@ -181,7 +181,7 @@ pub(crate) async fn domains(
         }
     }
     render(&List {
-        frame: Frame::of(&who, "", ""),
+        frame: Frame::new(&who, "", ""),
         ordered: if position.after.is_none() {
             ordered.clone()
         } else {

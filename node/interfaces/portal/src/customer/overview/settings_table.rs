@@ -14,7 +14,7 @@ pub(crate) struct SettingRow {
     pub(crate) path: &'static str,
 }
 
-pub(crate) fn of(status: &DomainStatus) -> [SettingRow; 5] {
+pub(crate) fn rows(status: &DomainStatus) -> [SettingRow; 5] {
     let policy = &status.policy;
     let row = |name, text: &str, path| SettingRow {
         name,

@@ -52,7 +52,7 @@ pub(crate) async fn show(
     let policy = query::policy(&view, domain)?;
     let obstacle = server_change::obstacle(&view, domain, account, portal.cluster.time())?;
     render(&Page {
-        frame: Frame::of(&who, domain.as_str(), "delivery"),
+        frame: Frame::new(&who, domain.as_str(), "delivery"),
         pause: policy.pause(),
         times: TIMES,
         queued: count_is(query::pending(&view, domain)?, "message"),

@@ -10,7 +10,7 @@ use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::checkup::{About, Finding, Weight};
 use holdfast_mail::released::{finding_for_customers, fix_on_dns_page, without_error_numbers};
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_operations::domains::check::zone::{Advice, Found};
+use holdfast_operations::domains::check::zone::{Advice, ZoneFindings};
 use holdfast_operations::domains::setup::restored;
 
 use super::signing::badge;
@@ -77,7 +77,7 @@ async fn page(
     portal: &Portal,
     who: &SignedIn,
     record: &DomainRecord,
-    found: Option<Found>,
+    found: Option<ZoneFindings>,
 ) -> Result<Response, Problem> {
     let zone = restored::advice(&portal.cluster, record, 0).await?;
     let is_checked = found.is_some();
@@ -91,7 +91,7 @@ async fn page(
         None => "None of our servers could check the records.",
     };
     render(&Page {
-        frame: Frame::of(who, record.name.as_str(), "dns"),
+        frame: Frame::new(who, record.name.as_str(), "dns"),
         by_mx: query::route(&portal.cluster.view(), &record.name)?.by_mx,
         zone,
         is_checked,
@@ -101,7 +101,7 @@ async fn page(
     })
 }
 
-fn checks_of(found: Found) -> (Vec<Check>, Vec<String>) {
+fn checks_of(found: ZoneFindings) -> (Vec<Check>, Vec<String>) {
     let most = found.findings.values().map(Vec::len).max().unwrap_or(0);
     let check = |(finding, nodes): (Finding, Vec<String>)| {
         let (kind, word) = badge(&finding);

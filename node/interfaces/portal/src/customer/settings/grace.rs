@@ -18,7 +18,7 @@ pub(crate) async fn ask(
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
-    let Some(grace) = Grace::of(&portal, &portal.cluster.view(), &record.name)? else {
+    let Some(grace) = Grace::read(&portal, &portal.cluster.view(), &record.name)? else {
         let name = record.name.own_name();
         return Ok(Redirect::to(&format!("/d/{name}/settings")).into_response());
     };
@@ -28,7 +28,7 @@ pub(crate) async fn ask(
         count(grace.in_grace, "message")
     );
     render(&Question {
-        frame: Frame::of(&who, record.name.as_str(), "settings"),
+        frame: Frame::new(&who, record.name.as_str(), "settings"),
         title: "End the day of grace now?".to_owned(),
         sentences: vec![grace.text, then.into()],
         messages: Vec::new(),

@@ -150,7 +150,7 @@ fn page(
 ) -> Result<Response, Problem> {
     let view = portal.cluster.view();
     render(&Page {
-        frame: Frame::of(who, domain.as_str(), "notices"),
+        frame: Frame::new(who, domain.as_str(), "notices"),
         result,
         notify_after: query::policy(&view, domain)?.notify_after,
         targets: query::targets(&view, Some(domain))?,
@@ -195,7 +195,7 @@ impl Link {
 }
 
 impl Consent {
-    fn of(owner: Option<&Domain>, target: Target) -> Self {
+    fn new(owner: Option<&Domain>, target: Target) -> Self {
         Self {
             frame: Frame::anonymous(),
             about: owner.map_or_else(
@@ -215,7 +215,7 @@ pub(crate) async fn ask(
     Query(link): Query<Link>,
 ) -> Result<Response, Problem> {
     let (owner, target) = link.mailbox(&portal)?;
-    render(&Consent::of(owner.as_ref(), target))
+    render(&Consent::new(owner.as_ref(), target))
 }
 
 pub(crate) async fn answer(
@@ -242,6 +242,6 @@ pub(crate) async fn answer(
     }
     render(&Consent {
         is_removed,
-        ..Consent::of(owner.as_ref(), target)
+        ..Consent::new(owner.as_ref(), target)
     })
 }

@@ -97,7 +97,7 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
         invitations.push((invitation, is_removable));
     }
     Ok(Page {
-        frame: Frame::of(who, domain.as_str(), "people"),
+        frame: Frame::new(who, domain.as_str(), "people"),
         result: String::new(),
         link: String::new(),
         colleagues,

@@ -89,7 +89,7 @@ pub(crate) async fn show(
     let record = who.domain(&portal, &name)?;
     let view = portal.cluster.view();
     let policy = query::policy(&view, &record.name)?;
-    let chosen = Times::of(&policy);
+    let chosen = Times::from_policy(&policy);
     let lifetime_max = lifetime_max(&view, &record.name)?;
     let offered = [DAY_MS, 5 * DAY_MS, 7 * DAY_MS, 14 * DAY_MS, 30 * DAY_MS, 0];
     let mut offered: Vec<u64> = offered
@@ -106,7 +106,7 @@ pub(crate) async fn show(
     let networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
     let cluster_level = portal.cluster.level();
     render(&Page {
-        frame: Frame::of(&who, record.name.as_str(), "settings"),
+        frame: Frame::new(&who, record.name.as_str(), "settings"),
         lifetime: choices(&offered, chosen.lifetime, "no limit, except the quota"),
         delay: choices(
             &[HOUR_MS, 4 * HOUR_MS, DAY_MS, 2 * DAY_MS, 0],
@@ -156,7 +156,7 @@ pub(crate) async fn show(
             mail::kept_undelivered(&policy),
             mail::kept_delivered(&policy)
         ),
-        grace: Grace::of(&portal, &view, &record.name)?,
+        grace: Grace::read(&portal, &view, &record.name)?,
         notice: match parameters.done.as_str() {
             "yes" => "Saved.",
             "same" => "Nothing was saved, because you have changed nothing.",
@@ -190,7 +190,7 @@ struct Times {
 }
 
 impl Times {
-    fn of(policy: &Policy) -> Self {
+    fn from_policy(policy: &Policy) -> Self {
         let ms = |span: Option<Duration>| {
             span.map_or(0, |span| {
                 u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
@@ -212,7 +212,7 @@ impl Times {
 
 /// Each field of the form, with the value that it has until the customer changes it.
 fn shown(policy: &Policy, anybody: bool, networks: &[String]) -> Vec<(&'static str, String)> {
-    let times = Times::of(policy);
+    let times = Times::from_policy(policy);
     vec![
         ("hold", times.lifetime.to_string()),
         ("delay", times.delay.to_string()),
@@ -278,7 +278,7 @@ pub(crate) async fn change(
         let shortened = lifetime::foresee(&portal.cluster, scope, commands.clone()).await?;
         if let Some(shortened) = shortened.filter(|it| it.refusal().is_some()) {
             return render(&Question {
-                frame: Frame::of(&posted.who, domain.as_str(), "settings"),
+                frame: Frame::new(&posted.who, domain.as_str(), "settings"),
                 title: "Let queued mail expire now?".to_owned(),
                 sentences: shortened.sentences(),
                 messages: Vec::new(),
@@ -434,7 +434,7 @@ mod tests {
         for ((name, value), was) in shown.iter().zip(&names) {
             fields.extend([(*name, value.as_str()), (was.as_str(), value.as_str())]);
         }
-        Fields::of(&fields)
+        Fields::from_pairs(&fields)
     }
 
     #[test]
@@ -458,7 +458,7 @@ mod tests {
 
     #[test]
     fn a_form_that_does_not_say_what_it_showed_changes_nothing() {
-        assert!(policy_change(&Fields::of(&[("hold", "86400000")])).is_err());
+        assert!(policy_change(&Fields::from_pairs(&[("hold", "86400000")])).is_err());
     }
 
     #[test]
@@ -496,7 +496,8 @@ mod tests {
     #[test]
     fn a_node_of_the_first_release_can_read_relay_and_defer() {
         let change = |from, to| {
-            let change = policy_change(&Fields::of(&[("was_up", from), ("up", to)])).unwrap();
+            let change =
+                policy_change(&Fields::from_pairs(&[("was_up", from), ("up", to)])).unwrap();
             (change.defer, change.pass)
         };
         assert_eq!(change("relay", "defer"), (Some(true), None));

@@ -84,11 +84,11 @@ fn page(
     let view = portal.cluster.view();
     let names = query::recipients(&view, &record.name, None, SHOWN_MAX)?;
     let total = query::recipients_count(&view, &record.name)?;
-    let mode = Mode::of(&query::policy(&view, &record.name)?);
+    let mode = Mode::from_policy(&query::policy(&view, &record.name)?);
     render(&Page {
         loss: query::loss(&view, &record.name)?,
         lost_names: query::lost_names(&view, &record.name, None, SHOWN_MAX)?,
-        frame: Frame::of(who, record.name.as_str(), "recipients"),
+        frame: Frame::new(who, record.name.as_str(), "recipients"),
         source: query::source(&view, &record.name)?
             .as_ref()
             .map_or_else(Sentence::default, about_source),
@@ -220,7 +220,7 @@ pub(crate) async fn change(
     };
     let listed = query::recipients(&portal.cluster.view(), &domain, None, usize::MAX)?;
     let listed = listed.into_iter().collect();
-    let difference = Difference::of(&listed, &asked.add, &asked.remove, asked.replace);
+    let difference = Difference::between(&listed, &asked.add, &asked.remove, asked.replace);
     let change = Change {
         add: difference.added.clone(),
         remove: difference.removed.clone(),
@@ -252,8 +252,10 @@ pub(crate) async fn change(
 
 fn is_chosen_without_effect(portal: &Portal, domain: &Domain) -> Result<bool, Problem> {
     let view = portal.cluster.view();
-    Ok(Mode::of(&query::policy(&view, domain)?) == Mode::Listed
-        && !recipients::is_list_in_force(&view, domain)?)
+    Ok(
+        Mode::from_policy(&query::policy(&view, domain)?) == Mode::Listed
+            && !recipients::is_list_in_force(&view, domain)?,
+    )
 }
 
 async fn asked(
@@ -356,7 +358,7 @@ fn preview(
     }
     let names = |names: &[String]| count(names.len() as u64, "name");
     render(&Preview {
-        frame: Frame::of(who, record.name.as_str(), "recipients"),
+        frame: Frame::new(who, record.name.as_str(), "recipients"),
         headline: if difference.is_empty() {
             format!(
                 "Nothing would change: {} stay",

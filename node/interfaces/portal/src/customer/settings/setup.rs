@@ -22,7 +22,7 @@ use crate::page::{Frame, Problem, render};
 const CHECKS_MAX: u32 = 2;
 
 #[derive(serde::Deserialize)]
-pub(crate) struct Asked {
+pub(crate) struct SetupQuery {
     #[serde(default, rename = "for")]
     product: String,
 }
@@ -60,7 +60,7 @@ pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(asked): Query<Asked>,
+    Query(asked): Query<SetupQuery>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let mailbox = format!("postmaster@{}", record.name.to_unicode());
@@ -117,7 +117,7 @@ async fn page(
         is_chosen: product == Some(offered),
     };
     Page {
-        frame: Frame::of(who, record.name.as_str(), "setup"),
+        frame: Frame::new(who, record.name.as_str(), "setup"),
         choices: Product::ALL.map(choice).into(),
         product: product.map_or("", Product::word),
         guide: steps,

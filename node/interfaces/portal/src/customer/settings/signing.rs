@@ -88,7 +88,7 @@ fn question(who: &SignedIn, domain: &Domain) -> Question {
         "Other servers may reject it until a new key is in your DNS.",
     ];
     Question {
-        frame: Frame::of(who, domain.as_str(), "signing"),
+        frame: Frame::new(who, domain.as_str(), "signing"),
         title: "Stop signing?".to_owned(),
         sentences: sentences.map(Sentence::from).into(),
         messages: Vec::new(),
@@ -109,7 +109,7 @@ fn page(
     let (retired, keys): (Vec<_>, Vec<_>) = all.partition(|key| key.state == KeyState::Retired);
     let has = |state| keys.iter().any(|key| key.state == state);
     render(&Page {
-        frame: Frame::of(who, domain.as_str(), "signing"),
+        frame: Frame::new(who, domain.as_str(), "signing"),
         is_signing: has(KeyState::Active),
         is_waiting: has(KeyState::Waiting),
         keys,

@@ -59,7 +59,7 @@ fn in_23_hours() -> Kind {
 }
 
 fn summary(status: DomainStatus) -> Summary {
-    Summary::of(Domain::parse("a.example").unwrap(), status)
+    Summary::new(Domain::parse("a.example").unwrap(), status)
 }
 
 fn server(down: Option<&str>, minutes: u64) -> Reach {

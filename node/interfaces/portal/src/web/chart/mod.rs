@@ -68,7 +68,7 @@ struct Bars {
 impl Chart {
     /// Draws one pair of bars for each flow. `time(n)` is the label for the start of pair `n`, and is also called for
     /// the end of the last pair.
-    pub(crate) fn of(flows: &[Flow], time: impl Fn(usize) -> String) -> Self {
+    pub(crate) fn draw(flows: &[Flow], time: impl Fn(usize) -> String) -> Self {
         let most = flows.iter().map(|it| it.accepted.max(it.delivered)).max();
         let top = round_up(most.unwrap_or(0));
         let bars = |(slot, flow): (usize, &Flow)| Bars {
@@ -150,7 +150,7 @@ mod tests {
             delivered: 1,
         };
         let flows = [Flow::default(), Flow::default(), flow, Flow::default()];
-        let chart = Chart::of(&flows, |slot| slot.to_string()).shaded("gap", |slot| slot != 2);
+        let chart = Chart::draw(&flows, |slot| slot.to_string()).shaded("gap", |slot| slot != 2);
         assert_eq!(chart.counts(), ["4,000", "2,000", "0"]);
         let bars = chart
             .bars

@@ -19,7 +19,7 @@ pub(super) struct Area {
 }
 
 impl Area {
-    fn of(points: &[(u64, u64)], top: u64) -> Option<Self> {
+    fn draw(points: &[(u64, u64)], top: u64) -> Option<Self> {
         let (first, last) = (points.first()?.0, points.last()?.0);
         let corner =
             |&(x, messages): &(u64, u64)| format!("{x} {}", HEIGHT - height(messages, top));
@@ -66,7 +66,7 @@ pub(crate) struct Timeline {
 }
 
 impl Chart {
-    /// Draws a value for each slot, and a gap for `None`. `time` is as for [`Self::of`].
+    /// Draws a value for each slot, and a gap for `None`. `time` is as for [`Self::draw`].
     pub(crate) fn of_queue_slots(
         legend: String,
         slots: &[Option<u64>],
@@ -130,7 +130,11 @@ impl Chart {
         Self {
             top,
             queue: Some(legend),
-            areas: Vec::from_iter(stretches.iter().filter_map(|points| Area::of(points, top))),
+            areas: Vec::from_iter(
+                stretches
+                    .iter()
+                    .filter_map(|points| Area::draw(points, top)),
+            ),
             ..Self::default()
         }
     }

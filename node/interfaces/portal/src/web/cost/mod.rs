@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::budget::Budget;
 use super::bulk::in_own_task;
 use super::shares::{Limits, Share, Shares};
-use super::transfer::{PIECE_OCTETS, Received, keep_until_sent, receive, spool_response};
+use super::transfer::{PIECE_BYTES, Received, keep_until_sent, receive, spool_response};
 use super::{Client, Fields, Problem, Spool};
 
 /// All clients that are not signed in count as one customer with this name.
@@ -55,10 +55,10 @@ pub(crate) struct Cost {
     pub rate: Rate,
     pub revocations: Revocations,
     pub input: Input,
-    /// The octets that the handler needs beside its input. Decoding a message reserves more. Zero: the
+    /// The bytes that the handler needs beside its input. Decoding a message reserves more. Zero: the
     /// response is tiny, or shared by all clients.
     pub memory: u64,
-    /// The longest response that is not streamed, in octets.
+    /// The longest response that is not streamed, in bytes.
     pub answer: u64,
 }
 
@@ -117,7 +117,7 @@ pub(crate) enum Input {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Size {
-    pub octets: usize,
+    pub bytes: usize,
     /// The time to receive each 64 KiB of the body. A slower client would block a connection slot.
     pub time: Duration,
     /// How many further copies of the input the handler makes.
@@ -126,7 +126,7 @@ pub(crate) struct Size {
     pub too_large: &'static str,
 }
 
-/// The limits for a form's fields, in octets. Only the limit of the whole body applies to files.
+/// The limits for a form's fields, in bytes. Only the limit of the whole body applies to files.
 #[derive(Clone, Copy)]
 pub(crate) struct FieldSizes {
     pub each: usize,
@@ -169,7 +169,7 @@ type Counts = Arc<Mutex<RateLimit<String>>>;
 
 /// The memory for the copies of a request's body.
 enum InputMemory {
-    /// The body is small. These octets are reserved together with the route's.
+    /// The body is small. These bytes are reserved together with the route's.
     Needed(u64),
     Reserved {
         _share: Share,
@@ -229,9 +229,9 @@ impl Meter {
                 Ok((all, InputMemory::Needed(copies)))
             }
             Received::Large(spooled) => {
-                let octets = (1 + size.copies) * spooled.octets() as u64;
-                let share = self.budget.for_input(party, octets).await?;
-                let all = spooled.read(0, spooled.octets()).await?;
+                let bytes = (1 + size.copies) * spooled.bytes() as u64;
+                let share = self.budget.for_input(party, bytes).await?;
+                let all = spooled.read(0, spooled.bytes()).await?;
                 Ok((all, InputMemory::Reserved { _share: share }))
             }
         }
@@ -261,7 +261,7 @@ pub(super) async fn charge(
     next: Next,
 ) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
-    let Client(client) = Client::of(&parts)?;
+    let Client(client) = Client::from_parts(&parts)?;
     let address = enclosing_networks(client)
         .next()
         .map_or_else(String::new, |(network, _)| network.to_string());
@@ -288,7 +288,7 @@ pub(super) async fn charge(
         },
     };
     // Only the body shows whether a form is a revocation, which is small and needs no admission.
-    let is_large = body.size_hint().lower() >= PIECE_OCTETS as u64;
+    let is_large = body.size_hint().lower() >= PIECE_BYTES as u64;
     let admitted = if is_large || matches!(cost.revocations, Revocations::None) {
         Some(meter.admit(&cost, &party)?)
     } else {
@@ -305,7 +305,7 @@ pub(super) async fn charge(
         Revocations::All => true,
         Revocations::Forms(verbs) => verb.is_some_and(|verb| verbs.contains(&verb)),
     };
-    let (open, octets) = if is_revocation {
+    let (open, bytes) = if is_revocation {
         let at_address = Party {
             person: format!("{} {address}", party.person),
             customer: party.customer.clone(),
@@ -319,7 +319,7 @@ pub(super) async fn charge(
             InputMemory::Reserved { .. } => (open, cost.memory),
         }
     };
-    let memory = meter.budget.reserve(party.clone(), octets).await?;
+    let memory = meter.budget.reserve(party.clone(), bytes).await?;
     parts.extensions.insert(memory.clone());
     let request = Request::from_parts(parts, Body::from(input));
     let mut response = next.run(request).await;
@@ -333,12 +333,12 @@ pub(super) async fn charge(
 }
 
 fn check_length(response: &Response, cost: &Cost) -> Result<(), Problem> {
-    let octets = response.body().size_hint().lower();
-    if octets <= cost.answer {
+    let bytes = response.body().size_hint().lower();
+    if bytes <= cost.answer {
         return Ok(());
     }
     tracing::error!(
-        octets,
+        bytes,
         "an answer is longer than its route declares; please report this"
     );
     Err(Problem::Unable("the answer is too long".to_owned()))

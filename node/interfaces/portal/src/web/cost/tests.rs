@@ -25,7 +25,7 @@ const COST: Cost = Cost {
     revocations: Revocations::Forms(&["remove"]),
     input: Input::Form(
         Size {
-            octets: 20 << 20,
+            bytes: 20 << 20,
             time: TIME,
             copies: 3,
             too_large: "",

@@ -18,7 +18,7 @@ const MONTHS: [&str; 12] = [
 
 /// `Fri 1 Jan`: a day that is the same in all zones.
 pub(crate) fn date(at: impl Borrow<Timestamp>) -> String {
-    Parts::of(*at.borrow(), now()).date()
+    Parts::split(*at.borrow(), now()).date()
 }
 
 /// `Fri 1 Jan, 11:00–12:30`: a time that is the same in all zones.
@@ -89,7 +89,7 @@ struct Parts {
 }
 
 impl Parts {
-    fn of(at: Timestamp, now: Timestamp) -> Self {
+    fn split(at: Timestamp, now: Timestamp) -> Self {
         let civil = at.civil();
         let mut day = format!(
             "{} {}",
@@ -124,17 +124,17 @@ impl Time {
     }
 
     fn shows_only_the_day(self) -> bool {
-        let day = |at| Parts::of(at, self.now).day;
+        let day = |at| Parts::split(at, self.now).day;
         self.style == Style::Short && day(self.at) != day(self.now)
     }
 
     /// In UTC, without the name of the zone.
     fn text(self) -> String {
-        let at = Parts::of(self.at, self.now);
+        let at = Parts::split(self.at, self.now);
         match self.style {
             Style::Minute => at.date_and_minute(),
             Style::Second => format!("{}, {}", at.date(), at.second),
-            Style::Until(until) => match Parts::of(until, self.now) {
+            Style::Until(until) => match Parts::split(until, self.now) {
                 end if end.day != at.day => {
                     format!("{} – {}", at.date_and_minute(), end.date_and_minute())
                 }

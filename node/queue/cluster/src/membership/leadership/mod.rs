@@ -75,7 +75,7 @@ pub fn next_leader(
         let reports = replica.reports().await;
         let newest = newest(&reports);
         let on_duty = replica.on_duty();
-        let table = Table::of(&reports);
+        let table = Table::from_reports(&reports);
         let sets = voter_sets(replica);
         let links = broken_links(&reports);
         let mut best = None;

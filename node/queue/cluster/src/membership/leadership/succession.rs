@@ -158,7 +158,7 @@ mod tests {
     fn move_of_n1(reports: &[NodeReport], candidates: &[u64]) -> Option<Move> {
         let voters = vec![reports.iter().map(|it| it.member.id.0).collect()];
         let candidates = Vec::from_iter(candidates.iter().copied().map(NodeId));
-        next_move(&Table::of(reports), 1, &voters, &candidates)
+        next_move(&Table::from_reports(reports), 1, &voters, &candidates)
     }
 
     #[test]

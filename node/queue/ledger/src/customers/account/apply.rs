@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use super::queries::row_of_session;
 use super::sign_in::{Guess, SignInAttempt, forget_wrong_passwords, sign_in, unlock};
 use super::{
-    ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_OCTETS_MAX, is_account_name, links,
+    ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_BYTES_MAX, is_account_name, links,
     reset,
 };
 use crate::customers::{issuer, order};
@@ -16,8 +16,8 @@ use crate::{
     Kv, KvError, KvRead, Order, Refusal, Reply, Role, Tx, level, query, refuse, row, tables,
 };
 
-/// Octets of a password's hash, of a second factor's secret and of a client's address.
-pub(crate) const TEXT_OCTETS_MAX: usize = 512;
+/// Bytes of a password's hash, of a second factor's secret and of a client's address.
+pub(crate) const TEXT_BYTES_MAX: usize = 512;
 
 pub(crate) fn change(
     tx: &mut Tx<'_>,
@@ -33,7 +33,7 @@ pub(crate) fn change(
         if row.is_some() {
             return refuse(Refusal::AccountExists);
         }
-        if password.len() > TEXT_OCTETS_MAX {
+        if password.len() > TEXT_BYTES_MAX {
             return refuse(Refusal::Malformed);
         }
         let Some((domains, ordered)) = proven_and_ordered(tx.kv, domains)? else {
@@ -91,7 +91,7 @@ pub(crate) fn change(
             return Ok(Reply::Done);
         }
         AccountChange::Password(hash) => {
-            if hash.len() > TEXT_OCTETS_MAX {
+            if hash.len() > TEXT_BYTES_MAX {
                 return refuse(Refusal::Malformed);
             }
             row.password.clone_from(hash);
@@ -105,7 +105,7 @@ pub(crate) fn change(
         }
         AccountChange::SecondFactor(secret) => {
             let secret = secret.as_deref().unwrap_or_default();
-            if secret.len() > TEXT_OCTETS_MAX {
+            if secret.len() > TEXT_BYTES_MAX {
                 return refuse(Refusal::Malformed);
             }
             row.second_factor = secret.to_vec().into();
@@ -236,7 +236,7 @@ pub(crate) fn change_own_password(
 }
 
 pub(super) fn is_password(hash: &str) -> bool {
-    (1..=TEXT_OCTETS_MAX).contains(&hash.len())
+    (1..=TEXT_BYTES_MAX).contains(&hash.len())
 }
 
 /// Stores the row with a password that its holder has chosen. All sessions and all mailed secrets end.
@@ -268,8 +268,8 @@ pub(crate) fn add_operator(
     second_factor: &[u8],
 ) -> Result<Reply, KvError> {
     if !is_account_name(name)
-        || password.len() > TEXT_OCTETS_MAX
-        || !(1..=TEXT_OCTETS_MAX).contains(&second_factor.len())
+        || password.len() > TEXT_BYTES_MAX
+        || !(1..=TEXT_BYTES_MAX).contains(&second_factor.len())
     {
         return refuse(Refusal::Malformed);
     }
@@ -328,7 +328,7 @@ fn add_token(
 ) -> Result<Reply, KvError> {
     let key = tables::token_id(&token.id);
     // Ids have 128 random bits, so an equal one is not a coincidence.
-    if token.label.len() > TOKEN_LABEL_OCTETS_MAX || row::exists(kv, &key)? {
+    if token.label.len() > TOKEN_LABEL_BYTES_MAX || row::exists(kv, &key)? {
         return refuse(Refusal::Malformed);
     }
     if row.tokens.len() >= ACCOUNT_TOKENS_MAX {

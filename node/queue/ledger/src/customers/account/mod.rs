@@ -20,14 +20,14 @@ use crate::customers::issuer::Link;
 use crate::wire::{domain, exactly};
 use crate::{KvError, Role, Undecodable, row};
 
-/// Octets of a name. E-mail addresses fit.
-pub const ACCOUNT_NAME_OCTETS_MAX: usize = 254;
+/// Bytes of a name. E-mail addresses fit.
+pub const ACCOUNT_NAME_BYTES_MAX: usize = 254;
 
 /// Tokens of one account. They are all in its row.
 pub const ACCOUNT_TOKENS_MAX: usize = 50;
 
-/// Octets of a token's label.
-pub const TOKEN_LABEL_OCTETS_MAX: usize = 100;
+/// Bytes of a token's label.
+pub const TOKEN_LABEL_BYTES_MAX: usize = 100;
 
 /// Wrong passwords or codes from one network within [`FAILURE_PERIOD`] that lock the account for this network, for
 /// [`LOCK_TIME`]. An attacker has about 500 tries a day, and a customer who forgot the password is not locked out
@@ -44,7 +44,7 @@ pub const FAILURES_EVERYWHERE_MAX: u32 = 25;
 /// How long a network counts as familiar after a successful sign-in. Failures in other networks do not lock it out.
 pub const FAMILIAR_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// Networks in an account's row, about 50 octets each. The account is locked before so many networks have failed.
+/// Networks in an account's row, about 50 bytes each. The account is locked before so many networks have failed.
 /// If there are more, unfamiliar networks are dropped first, the oldest ones before the others.
 pub const PLACES_MAX: usize = 64;
 
@@ -53,7 +53,7 @@ pub const PLACES_MAX: usize = 64;
 /// notices.
 pub const SEND_RECIPIENTS_DEFAULT: u64 = 1_000;
 
-/// Octets of mail that one account may submit in an hour. A stolen password must not fill the nodes' disks with
+/// Bytes of mail that one account may submit in an hour. A stolen password must not fill the nodes' disks with
 /// undeliverable mail.
 pub const SEND_BYTES_DEFAULT: u64 = 1_000_000_000;
 
@@ -197,7 +197,7 @@ pub enum AccountChange {
     },
     AddToken(AccessToken),
     RemoveToken([u8; 16]),
-    /// Recipients and octets per hour. 0: the default.
+    /// Recipients and bytes per hour. 0: the default.
     SendLimits {
         recipients: u64,
         bytes: u64,
@@ -338,7 +338,7 @@ pub fn account_name(text: &str) -> String {
 #[must_use]
 pub fn is_account_name(name: &str) -> bool {
     let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || b"._@+-".contains(&c);
-    !name.is_empty() && name.len() <= ACCOUNT_NAME_OCTETS_MAX && name.bytes().all(fits)
+    !name.is_empty() && name.len() <= ACCOUNT_NAME_BYTES_MAX && name.bytes().all(fits)
 }
 
 impl Scopes {

@@ -96,6 +96,6 @@ pub fn sending_domain(
 
 /// Why the domain must not send a message now, whatever its size and its recipients.
 pub fn sending_refusal(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Refusal>, KvError> {
-    let is_full = Allowance::of(kv, domain)?.is_at_sent_limit(&query::policy(kv, domain)?);
+    let is_full = Allowance::read(kv, domain)?.is_at_sent_limit(&query::policy(kv, domain)?);
     Ok(is_full.then_some(Refusal::TooMuchWaits))
 }

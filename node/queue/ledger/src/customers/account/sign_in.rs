@@ -13,7 +13,7 @@ use std::time::Duration;
 use holdfast_mail::Timestamp;
 use holdfast_proto::ledger as proto;
 
-use super::apply::TEXT_OCTETS_MAX;
+use super::apply::TEXT_BYTES_MAX;
 use super::{
     FAILURE_PERIOD, FAILURES_EVERYWHERE_MAX, FAILURES_MAX, FAMILIAR_TIME, LOCK_TIME, PLACES_MAX,
     network_of,
@@ -60,7 +60,7 @@ pub(crate) fn sign_in(
     {
         return Some(Refusal::AccountLocked);
     }
-    if attempt.from.len() > TEXT_OCTETS_MAX {
+    if attempt.from.len() > TEXT_BYTES_MAX {
         return Some(Refusal::Malformed);
     }
     if attempt.good {

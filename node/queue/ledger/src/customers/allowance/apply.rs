@@ -18,7 +18,7 @@ pub(crate) fn change<T>(
     if query::level(kv)? < level::ALLOWANCES || !row::exists(kv, &tables::domain(domain))? {
         return Ok(None);
     }
-    let Allowance(old) = Allowance::of(kv, domain)?;
+    let Allowance(old) = Allowance::read(kv, domain)?;
     let mut new = old;
     let result = change(&mut new);
     if new == old {
@@ -67,7 +67,7 @@ pub(crate) fn count_action(
     domain: &Domain,
     now: Timestamp,
 ) -> Result<bool, KvError> {
-    if Allowance::of(kv, domain)?.is_at_action_limit(now) {
+    if Allowance::read(kv, domain)?.is_at_action_limit(now) {
         return Ok(false);
     }
     let today = now.0 / DAY_MS;
@@ -92,7 +92,7 @@ pub(crate) fn count_mails(
             let Ok(address) = Address::from_stored(address) else {
                 return Ok(Some(Refusal::Malformed));
             };
-            if let Err(refusal) = mailing.add(kv, Mailbox::of(&address))? {
+            if let Err(refusal) = mailing.add(kv, Mailbox::from_address(&address))? {
                 return Ok(Some(refusal));
             }
         }

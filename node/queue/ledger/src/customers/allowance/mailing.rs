@@ -36,7 +36,7 @@ pub struct Mailbox(pub(crate) u64);
 impl Mailbox {
     /// Ignores letter case, quotes, dots and a `+` extension, as the large providers do.
     #[must_use]
-    pub fn of(address: &Address) -> Self {
+    pub fn from_address(address: &Address) -> Self {
         let local = address.local().replace(['"', '\\', '.'], "");
         let name = match local.split_once('+') {
             Some((name, _)) if !name.is_empty() => name,
@@ -69,7 +69,7 @@ impl Mailing {
         purpose: Purpose,
         now: Timestamp,
     ) -> Result<Self, KvError> {
-        let Allowance(mut row) = Allowance::of(kv, domain)?;
+        let Allowance(mut row) = Allowance::read(kv, domain)?;
         let today = now.0 / DAY_MS;
         if row.link_day != today {
             (row.link_day, row.links_mailed, row.links_requested) = (today, 0, 0);
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     fn mailbox(address: &str) -> Mailbox {
-        Mailbox::of(&Address::parse(address, true).unwrap())
+        Mailbox::from_address(&Address::parse(address, true).unwrap())
     }
 
     #[test]

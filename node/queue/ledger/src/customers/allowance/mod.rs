@@ -41,7 +41,7 @@ pub enum Bound {
 pub struct Allowance(pub(crate) AllowanceRow);
 
 impl Allowance {
-    pub fn of(kv: &dyn KvRead, domain: &Domain) -> Result<Self, KvError> {
+    pub fn read(kv: &dyn KvRead, domain: &Domain) -> Result<Self, KvError> {
         Ok(Self(
             row::get(kv, &tables::allowance(domain))?.unwrap_or_default(),
         ))
@@ -87,7 +87,7 @@ impl Allowance {
 
 /// The bytes of all mail that is stored for the domain and cannot be evicted.
 pub fn stored(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
-    let Allowance(row) = Allowance::of(kv, domain)?;
+    let Allowance(row) = Allowance::read(kv, domain)?;
     let queued = query::quota_used(kv, domain)?.bytes;
     let all = [queued, row.sent_bytes, row.kept_bytes, row.bounce_bytes];
     Ok(all.into_iter().fold(0, u64::saturating_add))

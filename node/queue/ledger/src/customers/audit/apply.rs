@@ -25,8 +25,8 @@ const CLUSTER: &str = "the cluster";
 /// longest.
 const KEPT_OF_ACCOUNT: usize = 500;
 
-/// Octets of each text: who, from and says.
-const TEXT_OCTETS_MAX: usize = 1_000;
+/// Bytes of each text: who, from and says.
+const TEXT_BYTES_MAX: usize = 1_000;
 
 pub(crate) struct Person<'a> {
     pub(crate) who: &'a str,
@@ -41,7 +41,7 @@ pub(crate) fn audited(
     command: &Command,
 ) -> Result<Reply, KvError> {
     let texts = [person.who, person.from, person.says];
-    let fits = texts.iter().all(|text| text.len() <= TEXT_OCTETS_MAX);
+    let fits = texts.iter().all(|text| text.len() <= TEXT_BYTES_MAX);
     // The gate looks for bodies only in commands that bring mail, not inside an Audited. So `about` allows none of
     // these.
     let Some(about) = command.about().filter(|_| fits) else {
@@ -68,7 +68,7 @@ pub(crate) fn audited(
         share: customer.unwrap_or_default(),
         ..proto::AuditRow::default()
     };
-    note(tx, part_of(command), &Act::of(command), entry)?;
+    note(tx, part_of(command), &Act::from_command(command), entry)?;
     Ok(reply)
 }
 

@@ -33,7 +33,7 @@ pub enum Act {
 }
 
 impl Act {
-    fn of(command: &Command) -> Self {
+    fn from_command(command: &Command) -> Self {
         let got = |domains: &[Domain]| match domains {
             [only] => AccountAct::GotOnlyDomain(only.to_string()),
             _ => AccountAct::GotDomains,
@@ -166,7 +166,9 @@ mod tests {
             password: String::new(),
         });
         commands.push(Command::EraseDomain { domain });
-        let told = commands.iter().map(|it| (Act::of(it), it.sentence()));
+        let told = commands
+            .iter()
+            .map(|it| (Act::from_command(it), it.sentence()));
         let disposals = (1..=10).map(|number| Disposal::from_wire("", number).unwrap());
         let disposed = disposals.map(|how| (Act::Disposed(how), how.word().to_owned()));
         for (act, sentence) in told.chain(disposed) {

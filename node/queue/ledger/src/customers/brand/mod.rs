@@ -5,8 +5,8 @@ pub(crate) mod queries;
 
 pub use holdfast_proto::ledger::Brand;
 
-/// Octets of each text of a brand.
-pub const BRAND_OCTETS_MAX: usize = 200;
+/// Bytes of each text of a brand.
+pub const BRAND_BYTES_MAX: usize = 200;
 
-/// Octets of the logo. Every mail to a customer carries it.
-pub const LOGO_OCTETS_MAX: usize = 100_000;
+/// Bytes of the logo. Every mail to a customer carries it.
+pub const LOGO_BYTES_MAX: usize = 100_000;

@@ -31,7 +31,8 @@ pub(crate) fn begin(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErro
     row::put(tx.kv, &tables::retired(name), &retired);
     // The removal closes the owner's usage rows. They are saved first, so that a revived domain continues them.
     usage::apply::set_plan(tx, name, "", 0)?;
-    let months = (0..USAGE_MONTHS).map(|back| tables::usage(Month::of(tx.now).back(back), name));
+    let months =
+        (0..USAGE_MONTHS).map(|back| tables::usage(Month::containing(tx.now).back(back), name));
     let settings = tables::SETTINGS
         .iter()
         .filter(|table| !tables::NOT_REVIVED.contains(table));

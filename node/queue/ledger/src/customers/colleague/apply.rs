@@ -4,7 +4,7 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::{COLLEAGUES_MAX, colleagues, current, may_remove};
-use crate::customers::account::apply::TEXT_OCTETS_MAX;
+use crate::customers::account::apply::TEXT_BYTES_MAX;
 use crate::customers::account::{AccountChange, is_account_name};
 use crate::customers::notice::{Event, EventKind, announce};
 use crate::customers::{account, allowance};
@@ -55,7 +55,7 @@ pub(crate) fn join(
     secret_hash: &[u8; 32],
     password: &str,
 ) -> Result<Reply, KvError> {
-    if password.len() > TEXT_OCTETS_MAX {
+    if password.len() > TEXT_BYTES_MAX {
         return refuse(Refusal::Malformed);
     }
     let key = tables::account(name);

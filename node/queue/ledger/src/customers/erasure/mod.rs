@@ -20,9 +20,9 @@ use crate::mail::domain;
 use crate::{KvError, KvRead, Refusal, Reply, Tx, level, query, refuse, row, tables};
 
 /// The work of one entry, so that it does not delay the commands after it. A row that is read counts one, and one more
-/// for each [`OCTETS_PER_WORK`]. A row that is changed counts [`CHANGE_WORK`] times as much.
+/// for each [`BYTES_PER_WORK`]. A row that is changed counts [`CHANGE_WORK`] times as much.
 const WORK_MAX: usize = 2_048;
-const OCTETS_PER_WORK: usize = 1_024;
+const BYTES_PER_WORK: usize = 1_024;
 const CHANGE_WORK: usize = 8;
 
 /// Rows that are read at a time.
@@ -145,7 +145,7 @@ fn walk(tx: &mut Tx<'_>, step: &Step<'_>) -> Result<Option<(u32, Vec<u8>)>, KvEr
                 return Ok(Some((pass, key)));
             }
             let is_changed = visit(tx, step, &key, &value)?;
-            work += (1 + value.len() / OCTETS_PER_WORK) * if is_changed { CHANGE_WORK } else { 1 };
+            work += (1 + value.len() / BYTES_PER_WORK) * if is_changed { CHANGE_WORK } else { 1 };
             from = tables::after(key);
         }
         if is_last {

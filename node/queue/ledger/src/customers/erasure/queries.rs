@@ -124,7 +124,7 @@ pub fn traces(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Traces>, KvErro
     let mut was_protected = row::exists(kv, &tables::domain(domain))?
         || query::former_owner(kv, domain)?.is_some()
         || earlier.is_some_and(|it| it.was_protected);
-    let month = Month::of(query::now(kv)?);
+    let month = Month::containing(query::now(kv)?);
     for back in 0..USAGE_MONTHS {
         was_protected |= row::exists(kv, &tables::usage(month.back(back), domain))?;
     }

@@ -5,25 +5,25 @@ use holdfast_proto::ledger as proto;
 use prost::Message;
 
 use super::{
-    ALIASES_MAX, CATCH_ALL, NEW_KEYS_MAX, PrivateAddress, STEP_OCTETS_MAX, is_alias, is_name,
+    ALIASES_MAX, CATCH_ALL, NEW_KEYS_MAX, PrivateAddress, STEP_BYTES_MAX, is_alias, is_name,
 };
 
 pub use proto::PersonEntry as Entry;
 
-pub const DISPLAY_NAME_OCTETS_MAX: usize = 128;
+pub const DISPLAY_NAME_BYTES_MAX: usize = 128;
 
-const DIRECTORY_ID_OCTETS_MAX: usize = 32;
+const DIRECTORY_ID_BYTES_MAX: usize = 32;
 
 /// Whether the ledger can store this entry.
 #[must_use]
 pub fn is_sound(entry: &Entry) -> bool {
     is_name(&entry.name)
-        && entry.display_name.len() <= DISPLAY_NAME_OCTETS_MAX
+        && entry.display_name.len() <= DISPLAY_NAME_BYTES_MAX
         && !entry.display_name.contains(char::is_control)
         && are_aliases(&entry.aliases, &entry.writes_as)
         && is_part_of(&entry.groups, &entry.aliases)
         && is_private_address(&entry.private)
-        && entry.directory_id.len() <= DIRECTORY_ID_OCTETS_MAX
+        && entry.directory_id.len() <= DIRECTORY_ID_BYTES_MAX
         && (entry.renamed_from.is_empty() || is_name(&entry.renamed_from))
         && entry.renamed_row.is_empty()
 }
@@ -48,15 +48,15 @@ pub(super) fn is_private_address(text: &str) -> bool {
 #[must_use]
 pub fn parts(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     let mut parts: Vec<Vec<Entry>> = Vec::new();
-    let mut octets = 0;
+    let mut bytes = 0;
     for entry in entries {
-        octets += entry.encoded_len();
+        bytes += entry.encoded_len();
         match parts.last_mut() {
-            Some(part) if part.len() < NEW_KEYS_MAX && octets <= STEP_OCTETS_MAX => {
+            Some(part) if part.len() < NEW_KEYS_MAX && bytes <= STEP_BYTES_MAX => {
                 part.push(entry);
             }
             _ => {
-                octets = entry.encoded_len();
+                bytes = entry.encoded_len();
                 parts.push(vec![entry]);
             }
         }
@@ -66,7 +66,7 @@ pub fn parts(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
 
 pub(super) fn is_one_part(entries: &[Entry]) -> bool {
     entries.len() <= NEW_KEYS_MAX
-        && entries.iter().map(Message::encoded_len).sum::<usize>() <= STEP_OCTETS_MAX
+        && entries.iter().map(Message::encoded_len).sum::<usize>() <= STEP_BYTES_MAX
 }
 
 /// Whether the person who had the entry's mailbox has it no longer.

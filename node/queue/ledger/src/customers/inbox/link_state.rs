@@ -41,7 +41,7 @@ pub struct PeopleCounts([u64; LinkState::ALL.len()]);
 
 impl PeopleCounts {
     #[must_use]
-    pub fn of(&self, state: LinkState) -> u64 {
+    pub fn in_state(&self, state: LinkState) -> u64 {
         self.0[state as usize]
     }
 

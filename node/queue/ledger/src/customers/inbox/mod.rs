@@ -28,7 +28,7 @@ use crate::customers::issuer::IssuerId;
 use crate::wire::exactly;
 use crate::{Seq, Undecodable, query};
 
-pub use entry::{DISPLAY_NAME_OCTETS_MAX, Entry, is_sound, parts};
+pub use entry::{DISPLAY_NAME_BYTES_MAX, Entry, is_sound, parts};
 pub use link_state::{LinkState, PeopleCounts, PeoplePage};
 pub use private_addresses::{AddressCounts, AddressOrigins};
 
@@ -38,8 +38,8 @@ pub const INBOXES_MAX: usize = 10_000;
 /// Inboxes that one command changes.
 pub const NEW_KEYS_MAX: usize = 200;
 
-/// Octets of the entries that one command stages or settles. The largest entry is smaller.
-const STEP_OCTETS_MAX: usize = 128 * 1024;
+/// Bytes of the entries that one command stages or settles. The largest entry is smaller.
+const STEP_BYTES_MAX: usize = 128 * 1024;
 
 /// Keys of one inbox. For one more, the oldest unused key is evicted, or else the oldest.
 pub const KEYS_MAX: usize = 10;
@@ -49,8 +49,8 @@ pub const ALIASES_MAX: usize = 100;
 /// Aliases of all inboxes of a domain.
 pub const ALL_ALIASES_MAX: u64 = 50_000;
 
-/// Octets of a new name (RFC 5321 section 4.5.3.1.1).
-pub const NAME_OCTETS_MAX: usize = 64;
+/// Bytes of a new name (RFC 5321 section 4.5.3.1.1).
+pub const NAME_BYTES_MAX: usize = 64;
 
 /// The longest life of a key.
 pub const KEY_TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);

@@ -196,7 +196,7 @@ pub(super) fn scan(
 
 /// Reads all rows only if they are not counted yet.
 pub(super) fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Inboxes, KvError> {
-    if let Some(counted) = Allowance::of(kv, domain)?.0.inboxes {
+    if let Some(counted) = Allowance::read(kv, domain)?.0.inboxes {
         return Ok(counted);
     }
     after(kv, domain, "").try_fold(Inboxes::default(), |counts, found| {

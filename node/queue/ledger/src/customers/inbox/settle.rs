@@ -7,7 +7,7 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 use holdfast_proto::ledger::change_for_all::What;
 
-use super::{NEW_KEYS_MAX, STEP_OCTETS_MAX, rows};
+use super::{NEW_KEYS_MAX, STEP_BYTES_MAX, rows};
 use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, level, query, refuse, row, tables};
 
 /// Noted changes of one domain. Only prolonging adds up, and Sweep settles it within seconds.
@@ -123,12 +123,12 @@ pub(crate) fn step(tx: &mut Tx<'_>, domain: &Domain, discard: bool) -> Result<bo
 /// The names of the rows for one step, and whether more rows follow.
 fn next_names(kv: &dyn KvRead, prefix: &[u8], after: &str) -> Result<(Vec<String>, bool), KvError> {
     let mut names = Vec::new();
-    let mut octets = 0;
+    let mut bytes = 0;
     for (name, value) in rows::scan(kv, prefix, after, NEW_KEYS_MAX + 1)? {
-        if names.len() == NEW_KEYS_MAX || octets > STEP_OCTETS_MAX {
+        if names.len() == NEW_KEYS_MAX || bytes > STEP_BYTES_MAX {
             return Ok((names, true));
         }
-        octets += value.len();
+        bytes += value.len();
         names.push(name);
     }
     Ok((names, false))

@@ -4,7 +4,7 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::queries::{if_allowed, issuers_row};
-use super::{IssuerId, TEXT_OCTETS_MAX, health};
+use super::{IssuerId, TEXT_BYTES_MAX, health};
 use crate::customers::allowance;
 use crate::customers::notice::{Event, EventKind, announce};
 use crate::wire::field::Field;
@@ -217,7 +217,7 @@ pub(super) fn store(kv: &mut dyn Kv, domain: &Domain, issuers: &proto::IssuersRo
 }
 
 fn is_text(text: &str) -> bool {
-    (1..=TEXT_OCTETS_MAX).contains(&text.len()) && !text.contains(char::is_control)
+    (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
 }
 
 fn event(tx: &Tx<'_>, kind: EventKind, issuer: &proto::Issuer, account: &str) -> Event {

@@ -24,8 +24,8 @@ pub type IssuerId = [u8; 16];
 /// A digest of the name that an issuer has for a person.
 pub type Subject = [u8; 32];
 
-/// Octets of the URL, of the client's id and of its secret.
-pub const TEXT_OCTETS_MAX: usize = 512;
+/// Bytes of the URL, of the client's id and of its secret.
+pub const TEXT_BYTES_MAX: usize = 512;
 
 /// A person who is disabled at the issuer loses the inbox after this time at the latest.
 pub const INBOX_SESSION_TIME: Duration = Duration::from_secs(12 * 3600);

@@ -19,8 +19,8 @@ pub use proto::{AnnouncedRow as Announced, Event, EventKind, SentNotice, Target,
 /// Targets of one domain, or of the operator.
 pub const TARGETS_MAX: usize = 10;
 
-/// Octets of a target's address.
-pub const TARGET_OCTETS_MAX: usize = 2_000;
+/// Bytes of a target's address.
+pub const TARGET_BYTES_MAX: usize = 2_000;
 
 /// Tests and requests for confirmation that one owner may ask for in a day. They can go to strangers.
 pub const TESTS_PER_DAY: usize = 30;

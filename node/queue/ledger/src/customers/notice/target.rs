@@ -6,7 +6,7 @@ use holdfast_proto::ledger::TargetsRow;
 
 use super::apply::To;
 use super::{
-    Event, EventKind, TARGET_OCTETS_MAX, TARGETS_MAX, TESTS_PER_DAY, Target, TargetKind, apply,
+    Event, EventKind, TARGET_BYTES_MAX, TARGETS_MAX, TESTS_PER_DAY, Target, TargetKind, apply,
 };
 use crate::customers::allowance::mailing::Purpose;
 use crate::customers::allowance::{self, DAY_MS};
@@ -25,7 +25,7 @@ pub(crate) fn add(
     {
         return refuse(Refusal::UnknownDomain);
     }
-    if new.address.len().max(new.secret.len()) > TARGET_OCTETS_MAX {
+    if new.address.len().max(new.secret.len()) > TARGET_BYTES_MAX {
         return refuse(Refusal::Malformed);
     }
     let mut all = read(tx.kv, owner)?;

@@ -7,8 +7,8 @@ use holdfast_proto::ledger as proto;
 use crate::customers::{account, issuer, plan, source, suspension, usage};
 use crate::mail::domain;
 use crate::{
-    EXTRA_STEPS_MAX, Kv, KvError, KvRead, Order, REFERENCE_OCTETS_MAX, Refusal, Reply, Route,
-    Terms, Tx, query, refuse, row, tables,
+    EXTRA_STEPS_MAX, Kv, KvError, KvRead, Order, REFERENCE_BYTES_MAX, Refusal, Reply, Route, Terms,
+    Tx, query, refuse, row, tables,
 };
 
 /// A repeated order changes nothing, also after the proof.
@@ -36,7 +36,7 @@ pub(crate) fn place(kv: &mut dyn Kv, order: &Order) -> Result<Reply, KvError> {
 }
 
 fn has_valid_length(text: &str) -> bool {
-    (1..=REFERENCE_OCTETS_MAX).contains(&text.len())
+    (1..=REFERENCE_BYTES_MAX).contains(&text.len())
 }
 
 pub(crate) fn set_reference(

@@ -15,8 +15,8 @@ use crate::mail::domain::policy;
 use crate::query::time;
 use crate::{Plan, PolicyChange, Primary, Source, Undecodable, wire};
 
-/// Octets of an order's reference, and of its code.
-pub const REFERENCE_OCTETS_MAX: usize = 100;
+/// Bytes of an order's reference, and of its code.
+pub const REFERENCE_BYTES_MAX: usize = 100;
 
 /// An order that is not proven in this time ends.
 pub const ORDER_TIME: Duration = Duration::from_secs(30 * 24 * 3600);

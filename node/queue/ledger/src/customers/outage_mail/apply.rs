@@ -13,7 +13,7 @@ use crate::customers::inbox::{self, USUAL_END};
 use crate::mail::accept::cancel;
 use crate::{Kv, KvError, Refusal, Reply, Tx, refuse, row, tables};
 
-const URL_OCTETS_MAX: usize = 1_000;
+const URL_BYTES_MAX: usize = 1_000;
 
 /// Zero for `after_ms` turns the mailing off.
 pub(crate) fn choose(
@@ -31,7 +31,7 @@ pub(crate) fn choose(
         turn_off(tx.kv, domain)?;
         return Ok(Reply::Done);
     }
-    if !DOWNTIMES.contains(&Duration::from_millis(after_ms)) || portal_url.len() > URL_OCTETS_MAX {
+    if !DOWNTIMES.contains(&Duration::from_millis(after_ms)) || portal_url.len() > URL_BYTES_MAX {
         return refuse(Refusal::Malformed);
     }
     let row = OutageMailsRow {

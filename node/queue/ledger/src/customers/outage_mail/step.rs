@@ -150,7 +150,7 @@ impl Step {
         }
         // A message about the return follows one link to the same address, so the limits for links bound it too.
         if !self.tells_return
-            && let Err(refusal) = limits.add(kv, Mailbox::of(&address))?
+            && let Err(refusal) = limits.add(kv, Mailbox::from_address(&address))?
         {
             return Ok(refusal == Refusal::TooMuchForAddress);
         }

@@ -57,7 +57,7 @@ pub(crate) fn set(
         let lifetimes = (plan::lifetime(old), plan::lifetime(&new));
         grace::apply::update_plan(tx, &mut row, lifetimes)?;
     }
-    let month = Month::of(tx.now);
+    let month = Month::containing(tx.now);
     let earlier_prices = if query::level(tx.kv)? >= level::FINAL_BILLS {
         plan::prices::before_today(&row, tx.now, &new)
     } else {
@@ -96,7 +96,7 @@ pub(crate) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, KvError> {
         return refuse(Refusal::PlanInUse);
     }
     // Domains that had the plan until recently must still be billed for it.
-    row.removed_month = Month::of(tx.now).0;
+    row.removed_month = Month::containing(tx.now).0;
     row::put(tx.kv, &tables::plan(name), &row);
     Ok(Reply::Done)
 }
@@ -105,7 +105,9 @@ pub(crate) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, KvError> {
 pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<(), KvError> {
     for (key, value) in kv.scan(tables::PLANS, &[], PLANS_MAX)? {
         let row: proto::PlanRow = row::decode(&key, &value)?;
-        if row.removed_month != 0 && Month(row.removed_month).is_over_long_ago(Month::of(now)) {
+        if row.removed_month != 0
+            && Month(row.removed_month).is_over_long_ago(Month::containing(now))
+        {
             kv.delete(&key);
         }
     }

@@ -23,8 +23,8 @@ use crate::{Grace, KvError, KvRead, row, tables};
 /// scan can read them all.
 pub const PLANS_MAX: usize = 1_000;
 
-/// Octets of a plan's name. It fits on an invoice.
-pub const PLAN_NAME_OCTETS_MAX: usize = 64;
+/// Bytes of a plan's name. It fits on an invoice.
+pub const PLAN_NAME_BYTES_MAX: usize = 64;
 
 /// Steps of extra quota for one domain. The limit keeps amounts from overflowing.
 pub const EXTRA_STEPS_MAX: u32 = 100_000;
@@ -32,8 +32,8 @@ pub const EXTRA_STEPS_MAX: u32 = 100_000;
 /// Minor units of a price. This is much more than anyone charges, and low enough that amounts cannot overflow.
 pub const PRICE_MAX: u64 = 1_000_000_000_000;
 
-/// Octets of a plan's quota or of one step: 1 EiB. Sums saturate at `u64::MAX`.
-pub const QUOTA_OCTETS_MAX: u64 = 1 << 60;
+/// Bytes of a plan's quota or of one step: 1 EiB. Sums saturate at `u64::MAX`.
+pub const QUOTA_BYTES_MAX: u64 = 1 << 60;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
@@ -195,15 +195,15 @@ pub(crate) fn changed_terms(old: proto::Plan, change: &PlanChange) -> Option<pro
         && currency.iter().all(u8::is_ascii_uppercase)
         && is_within(new.price, PRICE_MAX)
         && is_within(new.step_price, PRICE_MAX)
-        && is_within(new.quota_bytes, QUOTA_OCTETS_MAX)
-        && is_within(new.step_bytes, QUOTA_OCTETS_MAX);
+        && is_within(new.quota_bytes, QUOTA_BYTES_MAX)
+        && is_within(new.step_bytes, QUOTA_BYTES_MAX);
     sound.then_some(new)
 }
 
 /// Whether the text can be a name. It must be usable in a command line, a table and an invoice.
 pub(crate) fn is_name(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    (1..=PLAN_NAME_OCTETS_MAX).contains(&text.len()) && text.bytes().all(is_plain)
+    (1..=PLAN_NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_plain)
 }
 
 #[cfg(test)]
@@ -223,11 +223,11 @@ mod tests {
             step_bytes: Some(step_bytes),
             ..PlanChange::default()
         };
-        assert!(terms(&plan(euro(), PRICE_MAX, QUOTA_OCTETS_MAX)).is_some());
+        assert!(terms(&plan(euro(), PRICE_MAX, QUOTA_BYTES_MAX)).is_some());
         assert_eq!(terms(&plan(None, 1, 1)), None);
         assert_eq!(terms(&plan(Some("Eur".to_owned()), 1, 1)), None);
         assert_eq!(terms(&plan(euro(), PRICE_MAX + 1, 1)), None);
-        assert_eq!(terms(&plan(euro(), 1, QUOTA_OCTETS_MAX + 1)), None);
+        assert_eq!(terms(&plan(euro(), 1, QUOTA_BYTES_MAX + 1)), None);
     }
 
     #[test]
@@ -235,8 +235,8 @@ mod tests {
         let dearest = terms(&PlanChange {
             currency: Some("EUR".to_owned()),
             price: Some(PRICE_MAX),
-            quota_bytes: Some(QUOTA_OCTETS_MAX),
-            step_bytes: Some(QUOTA_OCTETS_MAX),
+            quota_bytes: Some(QUOTA_BYTES_MAX),
+            step_bytes: Some(QUOTA_BYTES_MAX),
             step_price: Some(PRICE_MAX),
             ..PlanChange::default()
         });

@@ -15,7 +15,7 @@ pub(crate) struct Prices {
 
 impl Prices {
     /// `None`: there is no such plan, nor a removed one.
-    pub(crate) fn of(kv: &dyn KvRead, plan: &str, month: Month) -> Result<Option<Self>, KvError> {
+    pub(crate) fn read(kv: &dyn KvRead, plan: &str, month: Month) -> Result<Option<Self>, KvError> {
         Ok(plan_row(kv, plan)?.and_then(|row| Self::from_row(&row, month)))
     }
 
@@ -47,7 +47,7 @@ pub(super) fn before_today(
     now: Timestamp,
     new: &proto::Plan,
 ) -> Vec<EarlierPrice> {
-    let month = Month::of(now);
+    let month = Month::containing(now);
     let Some(Prices { mut earlier, last }) = Prices::from_row(row, month) else {
         return Vec::new();
     };

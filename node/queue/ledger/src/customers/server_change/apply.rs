@@ -45,7 +45,7 @@ pub(crate) fn request(
         None => {}
     }
     // The daily limit refuses the request itself, because notices about a change must never be delayed.
-    if Allowance::of(tx.kv, domain)?.is_at_action_limit(tx.now) {
+    if Allowance::read(tx.kv, domain)?.is_at_action_limit(tx.now) {
         return refuse(Refusal::TooManyNotices);
     }
     if !use_code(tx, account)? {

@@ -19,8 +19,8 @@ pub const TRUSTED_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The ports that a customer may choose. On others, a service could mistake a message for its own commands.
 pub const MAIL_PORTS: [u16; 3] = [25, 587, 2525];
 
-/// Octets of a name in the DNS.
-const HOST_OCTETS_MAX: usize = 255;
+/// Bytes of a name in the DNS.
+const HOST_BYTES_MAX: usize = 255;
 
 /// A requested change that has not taken effect yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ pub fn obstacle(
 pub(crate) fn is_sound(kv: &dyn KvRead, to: &Primary) -> Result<bool, KvError> {
     let is_node = |it: &crate::Member| it.smtp_name.eq_ignore_ascii_case(&to.host);
     Ok(MAIL_PORTS.contains(&to.port)
-        && (1..=HOST_OCTETS_MAX).contains(&to.host.len())
+        && (1..=HOST_BYTES_MAX).contains(&to.host.len())
         && !query::members(kv)?.iter().any(is_node)
         && !row::exists(kv, &tables::former_name(&to.host))?)
 }

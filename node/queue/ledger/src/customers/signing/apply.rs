@@ -3,7 +3,7 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{KEY_OCTETS_MAX, Keys, RETIRED_MAX, is_selector};
+use super::{KEY_BYTES_MAX, Keys, RETIRED_MAX, is_selector};
 use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, refuse, row, tables};
 
 pub(crate) fn add(
@@ -20,7 +20,7 @@ pub(crate) fn add(
     if keys.waiting.is_some() {
         return refuse(Refusal::KeyWaits);
     }
-    let fits = |len: usize| (1..=KEY_OCTETS_MAX).contains(&len);
+    let fits = |len: usize| (1..=KEY_BYTES_MAX).contains(&len);
     let is_taken = (keys.active.iter().chain(&keys.retired)).any(|key| key.selector == selector);
     if is_taken || !is_selector(selector) || !fits(public_key.len()) || !fits(private_key.len()) {
         return refuse(Refusal::Malformed);

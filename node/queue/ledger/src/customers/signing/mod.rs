@@ -19,8 +19,8 @@ pub const IN_TRANSIT_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Retired keys that are remembered.
 pub const RETIRED_MAX: usize = 5;
 
-/// Octets of a public or a private key.
-pub(crate) const KEY_OCTETS_MAX: usize = 4096;
+/// Bytes of a public or a private key.
+pub(crate) const KEY_BYTES_MAX: usize = 4096;
 
 /// The public part of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,11 +18,11 @@ pub use proto::Source;
 /// The audit's name for scheduled fetches. No account has such a name.
 pub const FETCHER: &str = "recipient source";
 
-/// Octets of a source's URL, user and secret, each.
-pub const SOURCE_OCTETS_MAX: usize = 2_000;
+/// Bytes of a source's URL, user and secret, each.
+pub const SOURCE_BYTES_MAX: usize = 2_000;
 
-/// Octets of a source's CA certificates, and of its client certificate with the key.
-pub const PEM_OCTETS_MAX: usize = 16_000;
+/// Bytes of a source's CA certificates, and of its client certificate with the key.
+pub const PEM_BYTES_MAX: usize = 16_000;
 
 pub const NEXT_SERVERS_MAX: usize = 3;
 
@@ -129,9 +129,9 @@ pub(crate) fn is_sound(source: &Source) -> bool {
     texts
         .into_iter()
         .chain(&source.next_servers)
-        .all(|text| text.len() <= SOURCE_OCTETS_MAX)
+        .all(|text| text.len() <= SOURCE_BYTES_MAX)
         && source.next_servers.len() <= NEXT_SERVERS_MAX
-        && source.authority.len().max(source.client_certificate.len()) <= PEM_OCTETS_MAX
+        && source.authority.len().max(source.client_certificate.len()) <= PEM_BYTES_MAX
         && matches!(source.key.len(), 0 | 32)
         && (FETCH_EVERY_MIN..=FETCH_EVERY_MAX).contains(&Duration::from_millis(source.every_ms))
 }

@@ -12,19 +12,19 @@ use prost::Message;
 
 use crate::row::unreadable;
 use crate::{
-    BATCH_OCTETS, Ended, Fate, Kv, KvError, KvRead, Seq, Tx, level, query, row, tables, wire,
+    BATCH_BYTES, Ended, Fate, Kv, KvError, KvRead, Seq, Tx, level, query, row, tables, wire,
 };
 
 /// Sent mail expires after five days. Its failure is then listed for five more.
 pub const SENT_LISTED_FOR: Duration = Duration::from_secs(10 * 24 * 3600);
 
 /// The size of one domain's list, which is enough for about 15,000 messages. Beyond it, the oldest are evicted.
-const LIST_OCTETS_MAX: u64 = 8 << 20;
+const LIST_BYTES_MAX: u64 = 8 << 20;
 
-const REPLY_OCTETS_MAX: usize = 250;
+const REPLY_BYTES_MAX: usize = 250;
 
 /// Each recipient counts as if it had failed, so that a failure needs no room.
-const FAILURE_OCTETS: usize = REPLY_OCTETS_MAX + 50;
+const FAILURE_BYTES: usize = REPLY_BYTES_MAX + 50;
 
 /// The messages that one command takes off the lists.
 const REMOVED_MAX: usize = 200;
@@ -148,24 +148,24 @@ pub(crate) fn add(
             mail.disclosed.push(index as u32);
         }
     }
-    mail.octets = (mail.encoded_len() + FAILURE_OCTETS * mail.addresses.len()) as u64;
-    make_room(tx.kv, domain, mail.octets)?;
+    mail.bytes = (mail.encoded_len() + FAILURE_BYTES * mail.addresses.len()) as u64;
+    make_room(tx.kv, domain, mail.bytes)?;
     let mut list = list_of(tx.kv, domain)?;
-    if list.octets == 0 {
+    if list.bytes == 0 {
         list.first_seq = tx.seq.0;
     }
-    list.octets += mail.octets;
+    list.bytes += mail.bytes;
     row::put(tx.kv, &tables::of_domain(tables::SENT_LISTS, domain), &list);
     tx.kv.put(&tables::in_sent_list(domain, tx.seq), &[]);
     row::put(tx.kv, &tables::sent_mail(tx.seq), &mail);
     Ok(())
 }
 
-fn make_room(kv: &mut dyn Kv, domain: &Domain, octets: u64) -> Result<(), KvError> {
+fn make_room(kv: &mut dyn Kv, domain: &Domain, bytes: u64) -> Result<(), KvError> {
     let prefix = tables::of_domain(tables::SENT_LISTS, domain);
     for _ in 0..REMOVED_MAX {
         let list = list_of(kv, domain)?;
-        if list.octets + octets <= LIST_OCTETS_MAX {
+        if list.bytes + bytes <= LIST_BYTES_MAX {
             break;
         }
         let from = tables::in_sent_list(domain, Seq(list.first_seq));
@@ -198,7 +198,7 @@ pub(crate) fn record(
         mail.failed.retain(|it| it.recipient != to.recipient);
         is_changed |= mail.failed.len() < before;
         if to.fate != Fate::Delivered && !to.fate.is_expired_redelivery() {
-            let end = to.reply.floor_char_boundary(REPLY_OCTETS_MAX);
+            let end = to.reply.floor_char_boundary(REPLY_BYTES_MAX);
             to.reply.truncate(end);
             mail.failed.push(proto::Ended {
                 address: String::new(),
@@ -218,7 +218,7 @@ pub(crate) fn record(
 /// Returns whether there may be more to sweep.
 pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<bool, KvError> {
     let mut from = Vec::new();
-    let mut octets = 0;
+    let mut bytes = 0;
     for _ in 0..REMOVED_MAX {
         let Some((key, value)) = kv.scan(tables::SENT_MAIL, &from, 1)?.pop() else {
             return Ok(false);
@@ -229,8 +229,8 @@ pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<bool, KvError> {
         }
         remove(kv, &key, &mail)?;
         from = tables::after(key);
-        octets += value.len();
-        if octets >= BATCH_OCTETS {
+        bytes += value.len();
+        if bytes >= BATCH_BYTES {
             break;
         }
     }
@@ -248,11 +248,11 @@ pub(crate) fn remove(
     kv.delete(key);
     kv.delete(&tables::in_sent_list(&domain, seq));
     let list = proto::SentListRow {
-        octets: list_of(kv, &domain)?.octets.saturating_sub(mail.octets),
+        bytes: list_of(kv, &domain)?.bytes.saturating_sub(mail.bytes),
         first_seq: seq.0 + 1,
     };
     let of_list = tables::of_domain(tables::SENT_LISTS, &domain);
-    if list.octets == 0 {
+    if list.bytes == 0 {
         kv.delete(&of_list);
     } else {
         row::put(kv, &of_list, &list);

@@ -28,7 +28,7 @@ pub(crate) enum Movement {
 
 impl Movement {
     /// For a message whose last recipients in a domain have got these fates.
-    pub(crate) fn of(fates: &[Fate]) -> Option<Self> {
+    pub(crate) fn from_fates(fates: &[Fate]) -> Option<Self> {
         let movements = fates.iter().map(|fate| match fate {
             Fate::Delivered => Self::Delivered,
             Fate::Bounced { .. } => Self::Returned,
@@ -113,7 +113,7 @@ pub(crate) fn set_plan(
     if level >= level::CUSTOMER_LIFE {
         let row = &mut counted.current;
         if plan.is_empty() {
-            let price = Prices::of(tx.kv, &row.plan, counted.month)?.map(|it| it.last);
+            let price = Prices::read(tx.kv, &row.plan, counted.month)?.map(|it| it.last);
             bill::end_period(row, tx.now, price.filter(|_| level >= level::FINAL_BILLS));
         } else {
             bill::begin_period(row, tx.now, plan, extra_steps);
@@ -167,8 +167,8 @@ pub(crate) fn keep_reference(
 /// The months since `first` whose usage is kept, the current one first.
 fn months_since(first: Timestamp, now: Timestamp) -> impl Iterator<Item = Month> {
     (0..USAGE_MONTHS)
-        .map(move |back| Month::of(now).back(back))
-        .take_while(move |month| *month >= Month::of(first))
+        .map(move |back| Month::containing(now).back(back))
+        .take_while(move |month| *month >= Month::containing(first))
 }
 
 /// The domain is about to be removed. Its last months are billed afterwards, and the name's next owner begins at zero.
@@ -217,7 +217,8 @@ pub(crate) fn of_former_owner(
     if level < level::PROVIDERS {
         return Ok(None);
     }
-    let row: Option<proto::UsageRow> = row::get(tx.kv, &tables::usage(Month::of(tx.now), domain))?;
+    let row: Option<proto::UsageRow> =
+        row::get(tx.kv, &tables::usage(Month::containing(tx.now), domain))?;
     let own = row.map(|it| proto::UsageRow {
         formers: Vec::new(),
         ..it
@@ -229,7 +230,7 @@ pub(crate) fn of_former_owner(
 pub(crate) fn merge(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
     let keeps_bills = query::level(tx.kv)? >= level::FINAL_BILLS;
     for back in 0..USAGE_MONTHS {
-        let month = Month::of(tx.now).back(back);
+        let month = Month::containing(tx.now).back(back);
         let old = tables::usage(month, from);
         let Some(mut moved) = row::get::<proto::UsageRow>(tx.kv, &old)? else {
             continue;
@@ -262,6 +263,10 @@ fn put(kv: &mut dyn Kv, domain: &Domain, counted: &UpToNow) {
 /// Deletes old months, which come first. Returns whether there may be more.
 pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<bool, KvError> {
     let first = tables::usage_in(Month(0));
-    let is_old = |key: &[u8]| Ok(tables::usage_of(key)?.0.is_over_long_ago(Month::of(now)));
+    let is_old = |key: &[u8]| {
+        Ok(tables::usage_of(key)?
+            .0
+            .is_over_long_ago(Month::containing(now)))
+    };
     row::delete_while(kv, tables::USAGE, &first, SWEEP_USAGE_MAX, is_old)
 }

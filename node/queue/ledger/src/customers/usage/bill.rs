@@ -46,7 +46,7 @@ impl Bill {
 
 /// Begins a period on a plan today. Call this before `row.plan` changes.
 pub(super) fn begin_period(row: &mut UsageRow, now: Timestamp, plan: &str, extra_steps: u32) {
-    let first_day = Month::of(now).day_of(now);
+    let first_day = Month::containing(now).day_of(now);
     row.stays = stays(row);
     row.stays.retain(|it| it.first_day < first_day);
     let last = row.stays.last();
@@ -65,7 +65,7 @@ pub(super) fn end_period(row: &mut UsageRow, now: Timestamp, final_price: Option
     row.stays = stays(row);
     if row.stays.last().is_some_and(|it| !it.plan.is_empty()) {
         row.stays.push(Stay {
-            first_day: Month::of(now).day_of(now) + 1,
+            first_day: Month::containing(now).day_of(now) + 1,
             final_price,
             ..Stay::default()
         });
@@ -95,7 +95,7 @@ pub(super) fn of_month(
     month: Month,
     row: &UsageRow,
 ) -> Result<Option<Bill>, KvError> {
-    let Some(prices) = Prices::of(kv, &row.plan, month)? else {
+    let Some(prices) = Prices::read(kv, &row.plan, month)? else {
         return Ok(None);
     };
     let price = match row.stays.last() {
@@ -116,7 +116,7 @@ pub(super) fn by_day(
     let end = month.days().min(month.day_of(now).saturating_add(1));
     let mut periods: Vec<PlanDays> = Vec::new();
     for (at, stay) in stays.iter().enumerate() {
-        let Some(prices) = Prices::of(kv, &stay.plan, month)? else {
+        let Some(prices) = Prices::read(kv, &stay.plan, month)? else {
             continue;
         };
         let next = stays.get(at + 1);

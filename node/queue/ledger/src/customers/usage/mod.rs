@@ -31,7 +31,7 @@ pub struct Month(pub u64);
 
 impl Month {
     #[must_use]
-    pub fn of(at: Timestamp) -> Self {
+    pub fn containing(at: Timestamp) -> Self {
         let civil = at.civil();
         Self(civil.year() as u64 * 12 + civil.month() as u64 - 1)
     }
@@ -194,7 +194,7 @@ pub(crate) fn up_to_now(
     let Some(since) = since(kv)? else {
         return Ok(None);
     };
-    let this = Month::of(now);
+    let this = Month::containing(now);
     let mut latest = latest(kv, domain, this)?;
     if let Some((month, mut current)) = latest.take_if(|(month, _)| *month == this) {
         add_storage(&mut current, stored_bytes, now);
@@ -216,7 +216,7 @@ pub(crate) fn up_to_now(
         ..UsageRow::default()
     };
     let (mut month, mut current) = latest.unwrap_or_else(|| {
-        let first = Month::of(since).max(this.back(USAGE_MONTHS - 1));
+        let first = Month::containing(since).max(this.back(USAGE_MONTHS - 1));
         (first, begun(since.max(first.start())))
     });
     let mut closed = Vec::new();
@@ -337,7 +337,7 @@ pub(crate) fn usage(
     if !has_usage(&row) {
         return Ok((formers, None));
     }
-    let record = record.filter(|it| Month::of(it.created_at) <= month);
+    let record = record.filter(|it| Month::containing(it.created_at) <= month);
     row.reference = record.map(|it| it.reference).unwrap_or_default();
     Ok((formers, Some(of(row)?)))
 }
@@ -372,16 +372,17 @@ mod tests {
 
     #[test]
     fn months_are_those_of_the_calendar() {
-        let mut month = Month::of(Timestamp(0));
+        let mut month = Month::containing(Timestamp(0));
         assert_eq!(month.to_string(), "1970-01");
         assert_eq!(month.start(), Timestamp(0));
         // Past three years that are not leap years although they are divisible by four, and one that is.
         while month < Month(2500 * 12) {
             let start = month.start();
-            assert_eq!(Month::of(start), month);
-            assert_eq!(Month::of(Timestamp(start.0 - u64::from(start.0 > 0))).0, {
-                month.0 - u64::from(start.0 > 0)
-            });
+            assert_eq!(Month::containing(start), month);
+            assert_eq!(
+                Month::containing(Timestamp(start.0 - u64::from(start.0 > 0))).0,
+                { month.0 - u64::from(start.0 > 0) }
+            );
             assert_eq!(start.civil().day(), 1);
             assert_eq!(start.0 % DAY_MS, 0);
             assert_eq!(month.to_string().parse(), Ok(month));
@@ -391,7 +392,7 @@ mod tests {
 
     #[test]
     fn a_month_at_the_end_of_time_is_one_too() {
-        let last = Month::of(Timestamp(u64::MAX));
+        let last = Month::containing(Timestamp(u64::MAX));
         assert!(last.start() < Timestamp(u64::MAX));
         assert!(last.day_of(Timestamp(u64::MAX)) < last.days());
         assert_eq!(last.next().start(), Timestamp(u64::MAX));

@@ -21,7 +21,7 @@ pub fn own_usage(kv: &dyn KvRead, domain: &Domain, month: Month) -> Result<Optio
     let Some(row) = row::get::<proto::DomainRow>(kv, &tables::domain(domain))? else {
         return Ok(None);
     };
-    let first = Month::of(Timestamp(row.created_at_ms));
+    let first = Month::containing(Timestamp(row.created_at_ms));
     let all = usage::usage(kv, domain, month)?
         .1
         .filter(|_| month >= first);

@@ -1,6 +1,6 @@
 //! Recently received messages by fingerprint, a hash of sender, recipients and content (see `repeated_message.rs`).
 //!
-//! The table has a fixed size, so nothing has to be removed. Fingerprints with the same first octets share a row, and
+//! The table has a fixed size, so nothing has to be removed. Fingerprints with the same first bytes share a row, and
 //! a new message takes the place of the oldest one there.
 
 use holdfast_mail::mutant;
@@ -20,7 +20,7 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    pub(crate) fn of(kv: &dyn KvRead, fingerprint: &[u8; 16]) -> Result<Self, KvError> {
+    pub(crate) fn read(kv: &dyn KvRead, fingerprint: &[u8; 16]) -> Result<Self, KvError> {
         let key = tables::fingerprint(fingerprint);
         let row = row::get(kv, &key)?;
         Ok(Self::new(key, row))
@@ -84,7 +84,7 @@ mod tests {
                 node,
                 ..FingerprintRow::default()
             };
-            let bucket = Bucket::of(&kv, &fingerprint(number)).unwrap();
+            let bucket = Bucket::read(&kv, &fingerprint(number)).unwrap();
             bucket.put(&mut kv, record).unwrap();
         }
         let taken = [3, 1].map(|number| (fingerprint(number), MessageId(number.into())));

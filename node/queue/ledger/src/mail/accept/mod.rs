@@ -17,7 +17,7 @@ use crate::customers::{allowance, submission};
 use crate::mail::domain::host;
 use crate::mail::queue::counts::{self, Change};
 use crate::{
-    BODY_OCTETS_MAX, Effect, KvError, KvRead, Refusal, Reply, Seq, Tx, query, refuse, row, tables,
+    BODY_BYTES_MAX, Effect, KvError, KvRead, Refusal, Reply, Seq, Tx, query, refuse, row, tables,
     wire,
 };
 use tombstone::Tombstone;
@@ -51,7 +51,7 @@ pub(crate) fn accept(
     }
     if envelope.recipients.is_empty()
         || envelope.body.id != envelope.id
-        || envelope.body.len > BODY_OCTETS_MAX
+        || envelope.body.len > BODY_BYTES_MAX
     {
         return refuse(Refusal::Malformed);
     }

@@ -50,7 +50,7 @@ pub(crate) fn receive(
     };
     let is_doubtful =
         origin.client_may_be_gone && query::level(tx.kv)? >= level::OVERTAKEN_ATTEMPTS;
-    let bucket = Bucket::of(tx.kv, &origin.fingerprint)?;
+    let bucket = Bucket::read(tx.kv, &origin.fingerprint)?;
     if let Some(mut record) = bucket.get(&origin.fingerprint) {
         let message =
             wire::message_id(&record.message).map_err(|error| unreadable(&bucket.key, error))?;
@@ -160,7 +160,7 @@ pub(crate) fn answered(
     message: MessageId,
     heard: bool,
 ) -> Result<Reply, KvError> {
-    let bucket = Bucket::of(kv, fingerprint)?;
+    let bucket = Bucket::read(kv, fingerprint)?;
     let known = bucket.get(fingerprint);
     if let Some(mut record) = known.filter(|it| *last_attempt_id(it) == message.to_bytes()) {
         let heard = if heard { Heard::Yes } else { Heard::No };

@@ -3,7 +3,7 @@
 //! Versions up to feature level 4 stored a domain under the name that an operator typed. Such a domain is found
 //! under every form of its name, until [`Command::MergeDomain`] renames it.
 
-use holdfast_mail::address::PATH_OCTETS_MAX;
+use holdfast_mail::address::PATH_BYTES_MAX;
 use holdfast_mail::{Domain, Envelope, ReversePath};
 
 use super::host;
@@ -73,7 +73,7 @@ fn as_stored(kv: &dyn KvRead, envelope: &mut Envelope, of_account: bool) -> Resu
         let renamed = address.in_domain(&stored);
         // U-labels can be longer than A-labels. A node of the first release cannot read a longer address, and refuses
         // the entry and all entries after it. Under the other name, the ledger refuses only this message, for now.
-        if renamed.as_str().len() + 2 <= PATH_OCTETS_MAX {
+        if renamed.as_str().len() + 2 <= PATH_BYTES_MAX {
             *address = renamed;
             envelope.smtputf8 = true;
         }
@@ -144,6 +144,6 @@ mod tests {
         let label = "é".repeat(30);
         let long = format!("{}@{label}.{label}.{label}.grün.test", "j".repeat(64));
         let own = logged(&kv, &long);
-        assert!(own.is_ascii() && own.len() + 2 <= PATH_OCTETS_MAX, "{own}");
+        assert!(own.is_ascii() && own.len() + 2 <= PATH_BYTES_MAX, "{own}");
     }
 }

@@ -5,8 +5,8 @@ use holdfast_proto::ledger as proto;
 use crate::Undecodable;
 use crate::wire::exactly;
 
-/// Octets of a name or a secret for AUTH. RFC 4616 section 2 asks servers to accept 255.
-pub const LOGIN_OCTETS_MAX: usize = 255;
+/// Bytes of a name or a secret for AUTH. RFC 4616 section 2 asks servers to accept 255.
+pub const LOGIN_BYTES_MAX: usize = 255;
 
 /// The customer's own server, for which a domain's mail is queued.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -112,7 +112,7 @@ impl Route {
     pub fn is_sound(&self) -> bool {
         let encrypted = self.tls != RouteTls::Opportunistic;
         let short = |text: &str| {
-            (1..=LOGIN_OCTETS_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
+            (1..=LOGIN_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
         };
         let login = self.login.as_ref();
         let login = login.is_none_or(|(user, secret)| encrypted && short(user) && short(secret));

@@ -8,7 +8,7 @@ use crate::customers::allowance;
 use crate::mail::message;
 use crate::row::unreadable;
 use crate::{
-    BATCH_OCTETS, Content, Finished, FinishedCounts, Kv, KvError, KvRead, Metered, Reply, Seq, Tx,
+    BATCH_BYTES, Content, Finished, FinishedCounts, Kv, KvError, KvRead, Metered, Reply, Seq, Tx,
     level, query, row, tables,
 };
 
@@ -249,16 +249,16 @@ pub(crate) fn purge(tx: &mut Tx<'_>, owner: &Domain, mail: &[Finished]) -> Resul
 /// How much more finished mail one command may change.
 struct Room {
     messages: usize,
-    octets: usize,
+    bytes: usize,
 }
 
 impl Room {
     fn new(kv: &dyn KvRead) -> Result<Self, KvError> {
-        let counts_octets = query::level(kv)? >= level::SMALL_COMMANDS;
+        let counts_bytes = query::level(kv)? >= level::SMALL_COMMANDS;
         Ok(Self {
             messages: SWEEP_FINISHED_MAX,
-            octets: if counts_octets {
-                BATCH_OCTETS
+            bytes: if counts_bytes {
+                BATCH_BYTES
             } else {
                 usize::MAX
             },
@@ -266,7 +266,7 @@ impl Room {
     }
 
     fn is_used_up(&self) -> bool {
-        self.messages == 0 || self.octets == 0
+        self.messages == 0 || self.bytes == 0
     }
 
     /// Reads and counts a row that must exist, because the index by time names it.
@@ -275,7 +275,7 @@ impl Room {
         let read = Metered::new(kv);
         let mail = query::finished_at(&read, owner, seq)?.ok_or_else(missing)?;
         self.messages -= 1;
-        self.octets = self.octets.saturating_sub(read.octets());
+        self.bytes = self.bytes.saturating_sub(read.bytes());
         Ok(mail)
     }
 }

@@ -79,7 +79,7 @@ impl Rank {
         Self::Never,
     ];
 
-    fn of(fate: &Fate) -> Self {
+    fn from_fate(fate: &Fate) -> Self {
         match fate {
             Fate::Delivered => Self::Delivered,
             Fate::Bounced {
@@ -150,7 +150,7 @@ impl Finished {
 
     /// The rank of the recipient that needs the content most.
     pub(crate) fn rank(&self) -> Rank {
-        let ranks = self.recipients.iter().map(|to| Rank::of(&to.fate));
+        let ranks = self.recipients.iter().map(|to| Rank::from_fate(&to.fate));
         let rank = ranks.max().filter(|_| self.has_content());
         rank.unwrap_or(Rank::Never)
     }

@@ -9,7 +9,7 @@ use super::Rank;
 use crate::query::page_start;
 use crate::row::unreadable;
 use crate::{
-    BATCH_OCTETS, FateCounts, Finished, FinishedCounts, KvError, KvRead, Seq, State, query, row,
+    BATCH_BYTES, FateCounts, Finished, FinishedCounts, KvError, KvRead, Seq, State, query, row,
     tables, wire,
 };
 
@@ -33,7 +33,7 @@ pub fn finished(
     )
 }
 
-/// Like [`finished`], but also ends at [`BATCH_OCTETS`]. Only an empty batch shows that no more mail follows.
+/// Like [`finished`], but also ends at [`BATCH_BYTES`]. Only an empty batch shows that no more mail follows.
 pub fn finished_batch(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -42,12 +42,12 @@ pub fn finished_batch(
 ) -> Result<Vec<Finished>, KvError> {
     let from = after.map_or_else(Vec::new, |seq| tables::after(tables::finished(domain, seq)));
     let mut found = Vec::new();
-    let mut octets = 0;
+    let mut bytes = 0;
     for stored in row::stream(kv, tables::of_domain(tables::FINISHED, domain), from, limit) {
         let (key, value) = stored?;
         found.push(from_row(&key, &value)?);
-        octets += value.len();
-        if octets >= BATCH_OCTETS {
+        bytes += value.len();
+        if bytes >= BATCH_BYTES {
             break;
         }
     }

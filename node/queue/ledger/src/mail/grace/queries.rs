@@ -17,7 +17,7 @@ use crate::{Grace, KvError, KvRead, Policy};
 pub struct Hosts(Option<BTreeMap<Domain, Vec<Domain>>>);
 
 impl Hosts {
-    pub fn of(&mut self, kv: &dyn KvRead, domain: &Domain) -> Result<&[Domain], KvError> {
+    pub fn below(&mut self, kv: &dyn KvRead, domain: &Domain) -> Result<&[Domain], KvError> {
         if subdomain_counts(kv, domain)?.1 == 0 {
             return Ok(&[]);
         }
@@ -71,7 +71,7 @@ pub fn shortened(
         return Ok(found);
     };
     let policy = policy(kv, domain)?;
-    for queue in std::iter::once(domain).chain(hosts.of(kv, domain)?) {
+    for queue in std::iter::once(domain).chain(hosts.below(kv, domain)?) {
         count(kv, queue, &policy, grace, limit, &mut found)?;
     }
     Ok(found)

@@ -171,7 +171,8 @@ impl RefusalJudge {
         let at = books.now;
         self.health.refused = self.health.refused.saturating_add(1);
         let cause = Cause::Refused;
-        let silence = Silence::of(&rows.envelope, now.recipient, cause, false, books.level);
+        let silence =
+            Silence::for_recipient(&rows.envelope, now.recipient, cause, false, books.level);
         let counts = counts(self.probation, &self.health, &now, at);
         let retry_at = match standing {
             // Below level 6 no finished mail is kept. So mail whose sender is not notified stays until it expires.

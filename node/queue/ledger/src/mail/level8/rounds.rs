@@ -75,7 +75,7 @@ impl RoundJudge {
         outcomes: &[&Outcome],
         would_count: bool,
     ) -> Ruling {
-        let mut round = Round::of(&rows.queued);
+        let mut round = Round::from_row(&rows.queued);
         // The lifetime may have been prolonged.
         let expires_at = books.policy.expires_at(rows.envelope.received_at);
         round.notes.is_last &= expires_at.is_some_and(|end| end <= self.now);
@@ -344,7 +344,7 @@ pub(crate) fn note_passed(
 /// The rounds of feature level 7: only for answers that are known to be about the node, and again after four hours.
 pub(crate) fn block_at_level_7(books: &Books<'_>, rows: &mut MessageRows<'_>, node: NodeId) {
     let now = books.now;
-    let mut round = Round::of(&rows.queued);
+    let mut round = Round::from_row(&rows.queued);
     let has_failed = round.failed.contains(&node);
     if !round.is_open() || has_failed && now.since(round.since) >= OPEN_MAX {
         round.failed = vec![node];

@@ -25,7 +25,7 @@ const COMMON_MAX: usize = 16;
 impl ServerRecord {
     /// Whether the server has lately accepted a whole message from the node, and has not refused much since.
     pub(super) fn is_welcome(&self, node: NodeId, now: Timestamp) -> bool {
-        self.has_accepted(node, WELCOME_TIME, now) && self.of(node).refusals < REFUSALS_MAX
+        self.has_accepted(node, WELCOME_TIME, now) && self.for_node(node).refusals < REFUSALS_MAX
     }
 
     /// Whether all nodes got an answer with this [`holdfast_mail::answer::likeness`] in a recent round.

@@ -108,7 +108,7 @@ pub fn envelope_heads(
 }
 
 /// The stored size of a message's envelope. A command that changes the message reads about this much.
-pub fn envelope_octets(kv: &dyn KvRead, message: MessageId) -> Result<usize, KvError> {
+pub fn envelope_bytes(kv: &dyn KvRead, message: MessageId) -> Result<usize, KvError> {
     Ok(kv
         .get(&tables::message(message))?
         .map_or(0, |row| row.len()))
@@ -235,7 +235,7 @@ pub fn last_attempt(
     kv: &dyn KvRead,
     fingerprint: &[u8; 16],
 ) -> Result<Option<LastAttempt>, KvError> {
-    let bucket = Bucket::of(kv, fingerprint)?;
+    let bucket = Bucket::read(kv, fingerprint)?;
     let Some(record) = bucket.get(fingerprint) else {
         return Ok(None);
     };

@@ -19,7 +19,7 @@ use crate::{
 const ANSWERS_MAX: usize = 64;
 
 /// The domain and the reply codes of one answer.
-const TEXT_OCTETS_MAX: usize = 300;
+const TEXT_BYTES_MAX: usize = 300;
 
 /// There is a problem if so many receivers refuse, and at least one in [`SHARE`].
 const REFUSALS_MIN: usize = 3;
@@ -61,7 +61,7 @@ pub fn proven_original(kv: &dyn KvRead, bounce: Seq) -> Result<Option<Envelope>,
 }
 
 pub(crate) fn note(kv: &mut dyn Kv, new: BounceAnswer) -> Result<Reply, KvError> {
-    if new.domain.len() + new.codes.len() > TEXT_OCTETS_MAX {
+    if new.domain.len() + new.codes.len() > TEXT_BYTES_MAX {
         return refuse(Refusal::Malformed);
     }
     let mut answers = bounce_answers(kv, Timestamp(new.at_ms))?;

@@ -35,7 +35,8 @@ pub(crate) fn recheck(tx: &mut Tx<'_>, id: MessageId, proof: Proof) -> Result<Re
     let pending = pending.map_or(Vec::new(), |pending| pending.recipients);
     let silenced = |to: &Ended| match to.fate {
         Fate::Bounced { cause, .. } if pending.iter().any(|it| it.recipient == to.recipient) => {
-            let why = Silence::of(&envelope, to.recipient, cause, to.is_spam, level::FATES)?;
+            let why =
+                Silence::for_recipient(&envelope, to.recipient, cause, to.is_spam, level::FATES)?;
             Some(Fate::Dropped { cause, why })
         }
         _ => None,

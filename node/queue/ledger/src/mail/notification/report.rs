@@ -27,7 +27,7 @@ use crate::mail::{accept, exit, message};
 use crate::row::unreadable;
 use crate::wire::field::Field;
 use crate::{
-    BODY_OCTETS_MAX, Effect, Kv, KvError, KvRead, Refusal, Reply, ReportFate, ReportOutcome, Seq,
+    BODY_BYTES_MAX, Effect, Kv, KvError, KvRead, Refusal, Reply, ReportFate, ReportOutcome, Seq,
     Tx, level, query, refuse, row, tables, wire,
 };
 
@@ -79,7 +79,7 @@ pub(crate) fn report(
         (ReversePath::Null, [only])
             if (senders.iter()).all(|it| *it == ReversePath::Mailbox(only.address.clone()))
                 && envelope.body.id == envelope.id
-                && envelope.body.len <= BODY_OCTETS_MAX =>
+                && envelope.body.len <= BODY_BYTES_MAX =>
         {
             only.address.domain()
         }

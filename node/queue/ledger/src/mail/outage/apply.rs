@@ -11,8 +11,8 @@ use crate::{
     Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, Tx, level, query, row, tables,
 };
 
-/// Octets of a reason. One row has all outages of a domain.
-const WHY_OCTETS_MAX: usize = 200;
+/// Bytes of a reason. One row has all outages of a domain.
+const WHY_BYTES_MAX: usize = 200;
 
 /// The server of a customer who fetches the mail need not be reachable.
 fn is_fetched(policy: &Policy) -> bool {
@@ -38,7 +38,7 @@ pub(crate) fn begin(
     if is_fetched(&policy) {
         return Ok(());
     }
-    let why = &why[..why.floor_char_boundary(WHY_OCTETS_MAX)];
+    let why = &why[..why.floor_char_boundary(WHY_BYTES_MAX)];
     match (outages.last_mut(), last) {
         (Some(row), Some(last)) if !last.is_over(since) => {
             let plateau = curve::plateau(row, tx.now).into_iter().flatten();

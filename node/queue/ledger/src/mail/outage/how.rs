@@ -31,5 +31,5 @@ pub(super) fn from_proto(stored: i32) -> Option<Unreached> {
 
 /// The type in a row, or else what its text says.
 pub(super) fn from_row(stored: i32, why: &str) -> Unreached {
-    from_proto(stored).unwrap_or_else(|| Unreached::of(why))
+    from_proto(stored).unwrap_or_else(|| Unreached::from_text(why))
 }

@@ -16,7 +16,7 @@ pub struct Outcome {
     /// Index in the envelope's recipients.
     pub recipient: u32,
     pub verdict: Verdict,
-    /// The primary's answer; cut at [`crate::REPLY_TEXT_OCTETS_MAX`].
+    /// The primary's answer; cut at [`crate::REPLY_TEXT_BYTES_MAX`].
     pub reply: String,
 }
 

@@ -29,7 +29,7 @@ impl Change {
     pub(crate) fn one_message(len: u64) -> Self {
         Self {
             messages: 1,
-            // The value always fits: Accept refuses bodies longer than BODY_OCTETS_MAX.
+            // The value always fits: Accept refuses bodies longer than BODY_BYTES_MAX.
             bytes: i64::try_from(len).unwrap_or(i64::MAX),
             ..Self::default()
         }

@@ -134,7 +134,7 @@ pub(crate) fn dispose(
     for id in messages {
         // Finished mail is outside the quota. Without this limit, a customer could fill the disks by emptying the queue
         // again and again.
-        if is_bounded && Allowance::of(tx.kv, &books.owner)?.is_at_kept_limit(&books.policy) {
+        if is_bounded && Allowance::read(tx.kv, &books.owner)?.is_at_kept_limit(&books.policy) {
             if done.is_empty() {
                 return refuse(Refusal::PurgeFirst);
             }

@@ -19,7 +19,7 @@ use crate::mail::message::{self, damage};
 use crate::query::envelope_of;
 use crate::row::unreadable;
 use crate::{
-    Effect, GRACE_TIME, KvError, KvRead, REPLY_TEXT_OCTETS_MAX, Seq, State, Tx, row, tables, wire,
+    Effect, GRACE_TIME, KvError, KvRead, REPLY_TEXT_BYTES_MAX, Seq, State, Tx, row, tables, wire,
 };
 
 /// A row without recipients is not stored.
@@ -266,7 +266,7 @@ impl<'a> MessageRows<'a> {
         }
         let len = self.envelope.body.len;
         if was_here && !is_here {
-            let by_fates = Movement::of(&fates).filter(|_| books.has_fates());
+            let by_fates = Movement::from_fates(&fates).filter(|_| books.has_fates());
             let movement = by_fates.unwrap_or(movement);
             books.messages.push((movement, len));
             books.left.push((self.reopened.unwrap_or(seq), movement));
@@ -361,9 +361,9 @@ pub(crate) fn set_answer(queued: &mut proto::QueueRow, answer: proto::Answer) {
         .sort_unstable_by_key(|answer| answer.recipient);
 }
 
-/// Truncates the text to [`REPLY_TEXT_OCTETS_MAX`], at a character boundary.
+/// Truncates the text to [`REPLY_TEXT_BYTES_MAX`], at a character boundary.
 pub(crate) fn shortened(reply: &str) -> String {
-    reply[..reply.floor_char_boundary(REPLY_TEXT_OCTETS_MAX)].to_owned()
+    reply[..reply.floor_char_boundary(REPLY_TEXT_BYTES_MAX)].to_owned()
 }
 
 #[cfg(test)]
@@ -373,7 +373,7 @@ mod tests {
     #[test]
     fn a_long_reply_is_cut_between_characters() {
         assert_eq!(shortened("250 ok"), "250 ok");
-        let long = format!("{}é", "x".repeat(REPLY_TEXT_OCTETS_MAX - 1));
-        assert_eq!(shortened(&long), "x".repeat(REPLY_TEXT_OCTETS_MAX - 1));
+        let long = format!("{}é", "x".repeat(REPLY_TEXT_BYTES_MAX - 1));
+        assert_eq!(shortened(&long), "x".repeat(REPLY_TEXT_BYTES_MAX - 1));
     }
 }

@@ -307,7 +307,7 @@ pub fn unnotified(
     let silence = |&to: &u32| {
         let why = match answers.get(&to) {
             Some(answer) => Silence::after(envelope, answer, Cause::Expired, level),
-            None => Silence::of(envelope, to, Cause::Expired, false, level),
+            None => Silence::for_recipient(envelope, to, Cause::Expired, false, level),
         };
         Some((to, why?))
     };
@@ -335,7 +335,7 @@ pub(crate) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
         is_refused: row.answers.len() == row.recipients.len() && row.answers.iter().all(is_refusal),
         seq: tables::seq_of(key)?,
         message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
-        round: Round::of(&row),
+        round: Round::from_row(&row),
         pending: row.recipients,
         attempts: row.attempts,
         last_reply: row.last_reply,

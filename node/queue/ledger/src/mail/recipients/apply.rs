@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_mail::Domain;
-use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 use holdfast_proto::ledger as proto;
 
 use super::lost_names::Loss;
@@ -41,7 +41,7 @@ pub(crate) fn set(
     if names > before && names > RECIPIENTS_MAX as u64 {
         return refuse(Refusal::TooManyRecipients);
     }
-    match Loss::of(tx.kv, domain, before, &gone, &added)? {
+    match Loss::count(tx.kv, domain, before, &gone, &added)? {
         Ok(loss) => loss.put(tx)?,
         Err(refusal) => return refuse(refusal),
     }
@@ -62,7 +62,7 @@ pub(crate) fn set(
 
 /// Whether one command may have these names.
 pub(crate) fn fits(add: &[String], remove: &[String]) -> bool {
-    let is_name = |name: &String| !name.is_empty() && name.len() <= LOCAL_PART_OCTETS_MAX;
+    let is_name = |name: &String| !name.is_empty() && name.len() <= LOCAL_PART_BYTES_MAX;
     add.len() + remove.len() <= RECIPIENTS_PER_COMMAND_MAX && add.iter().all(is_name)
 }
 

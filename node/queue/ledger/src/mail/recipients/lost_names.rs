@@ -38,7 +38,7 @@ pub(crate) struct Loss<'a> {
 
 impl<'a> Loss<'a> {
     /// A list of `listed` names loses `gone` and gets `added`.
-    pub(crate) fn of(
+    pub(crate) fn count(
         kv: &dyn KvRead,
         domain: &'a Domain,
         listed: u64,

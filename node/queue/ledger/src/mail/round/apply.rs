@@ -69,7 +69,7 @@ impl RoundJudge {
             // It was proposed before the upgrade was finalized. The node tries the message again.
             return Ruling::stays_queued(None);
         }
-        let mut round = Round::of(&rows.queued);
+        let mut round = Round::from_row(&rows.queued);
         // The lifetime may have been prolonged.
         let expires_at = books.policy.expires_at(rows.envelope.received_at);
         round.notes.is_last &= expires_at.is_some_and(|end| end <= now);
@@ -225,7 +225,7 @@ pub(crate) fn before_expiry(
 ) -> Result<bool, KvError> {
     let now = books.now;
     let is_queued = rows.has(State::Queued);
-    let mut round = Round::of(if is_queued {
+    let mut round = Round::from_row(if is_queued {
         &rows.queued
     } else {
         &rows.refused

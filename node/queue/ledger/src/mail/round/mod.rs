@@ -172,7 +172,7 @@ impl Round {
         self.notes.ended_ms = 0;
     }
 
-    pub(crate) fn of(row: &proto::QueueRow) -> Self {
+    pub(crate) fn from_row(row: &proto::QueueRow) -> Self {
         Self {
             failed: row.blocked_nodes.iter().copied().map(NodeId).collect(),
             since: Timestamp(row.blocked_since_ms),

@@ -26,20 +26,20 @@ impl ServerRecord {
 
     #[must_use]
     pub fn has_accepted(&self, node: NodeId, within: Duration, now: Timestamp) -> bool {
-        is_within(self.of(node).accepted_ms, within, now)
+        is_within(self.for_node(node).accepted_ms, within, now)
     }
 
     /// Whether the server has lately left the node without an answer, and has accepted nothing from it since.
     #[must_use]
     pub fn has_stalled(&self, node: NodeId, now: Timestamp) -> bool {
-        is_within(self.of(node).stalled_ms, HOUR, now)
+        is_within(self.for_node(node).stalled_ms, HOUR, now)
     }
 
     /// Whether another node has lately delivered what this one could not, and the server has accepted nothing from this
     /// one since.
     #[must_use]
     pub fn shuts_out(&self, node: NodeId, now: Timestamp) -> bool {
-        is_within(self.of(node).shut_out_ms, RESULT_KEPT, now)
+        is_within(self.for_node(node).shut_out_ms, RESULT_KEPT, now)
     }
 
     /// The node that should deliver after the last round, and when that round ended.
@@ -77,7 +77,7 @@ impl ServerRecord {
         self.0.nodes.clear();
     }
 
-    pub(crate) fn of(&self, node: NodeId) -> Node {
+    pub(crate) fn for_node(&self, node: NodeId) -> Node {
         let found = self.0.nodes.iter().find(|known| known.id == node.0);
         found.copied().unwrap_or_default()
     }

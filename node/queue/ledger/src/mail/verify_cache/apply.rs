@@ -3,7 +3,7 @@
 //! Senders choose the names that are checked, so the rows of a domain are limited, and a negative answer never evicts a
 //! positive one.
 
-use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
@@ -32,7 +32,7 @@ pub(crate) fn store(
     if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
-    if name.len() > LOCAL_PART_OCTETS_MAX {
+    if name.len() > LOCAL_PART_BYTES_MAX {
         return refuse(Refusal::Malformed);
     }
     let answer = proto::CachedAnswerRow {

@@ -16,7 +16,7 @@ pub const OPERATOR_TOKENS_MAX: usize = 100;
 pub const GRANTS_MAX: usize = 1_000;
 
 /// The longest name. With its prefix, it is a label in a certificate's DNS name.
-pub const PERSON_NAME_OCTETS_MAX: usize = 32;
+pub const PERSON_NAME_BYTES_MAX: usize = 32;
 
 /// What an operator may do. Each role includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display, strum::EnumString)]
@@ -61,7 +61,7 @@ impl Role {
 #[must_use]
 pub fn is_person_name(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    name.len() <= PERSON_NAME_OCTETS_MAX
+    name.len() <= PERSON_NAME_BYTES_MAX
         && name.starts_with(|c: char| c.is_ascii_lowercase())
         && !name.ends_with('-')
         && name.bytes().all(inner)

@@ -15,44 +15,44 @@ use crate::Undecodable;
 
 pub use proto::{AcmeDirectory, AcmeLeftOut};
 
-/// Octets of the directory's URL. HTTP servers accept request lines of at least 8,000 octets (RFC 9110 section
+/// Bytes of the directory's URL. HTTP servers accept request lines of at least 8,000 bytes (RFC 9110 section
 /// 4.1), and directory URLs are short.
-pub const ACME_URL_OCTETS_MAX: usize = 2_000;
+pub const ACME_URL_BYTES_MAX: usize = 2_000;
 
 /// Contact addresses of an account (RFC 8555 section 7.1.2). Few authorities accept more than one.
 pub const ACME_CONTACTS_MAX: usize = 8;
 
-/// Octets of one contact: `mailto:` and an address (RFC 5321 section 4.5.3.1).
-pub const ACME_CONTACT_OCTETS_MAX: usize = 330;
+/// Bytes of one contact: `mailto:` and an address (RFC 5321 section 4.5.3.1).
+pub const ACME_CONTACT_BYTES_MAX: usize = 330;
 
-/// Octets of the authorities that may have signed the directory's own certificate, as PEM. About thirty fit.
-pub const ACME_AUTHORITIES_OCTETS_MAX: usize = 64 << 10;
+/// Bytes of the authorities that may have signed the directory's own certificate, as PEM. About thirty fit.
+pub const ACME_AUTHORITIES_BYTES_MAX: usize = 64 << 10;
 
-/// Octets of an account's URL and its signing key. The usual size is a few hundred.
-pub const ACME_ACCOUNT_OCTETS_MAX: usize = 16 << 10;
+/// Bytes of an account's URL and its signing key. The usual size is a few hundred.
+pub const ACME_ACCOUNT_BYTES_MAX: usize = 16 << 10;
 
 /// Names in one certificate. This is the limit of the largest public authority, and more than a cluster has nodes.
 pub const ACME_NAMES_MAX: usize = 100;
 
-/// Octets of a name (RFC 1035 section 2.3.4).
-pub const ACME_NAME_OCTETS_MAX: usize = 255;
+/// Bytes of a name (RFC 1035 section 2.3.4).
+pub const ACME_NAME_BYTES_MAX: usize = 255;
 
-/// Octets of a token. 128 bits in base64url are 22 octets (RFC 8555 section 8.3), and authorities use twice as
+/// Bytes of a token. 128 bits in base64url are 22 bytes (RFC 8555 section 8.3), and authorities use twice as
 /// many.
-pub const ACME_TOKEN_OCTETS_MAX: usize = 200;
+pub const ACME_TOKEN_BYTES_MAX: usize = 200;
 
-/// Octets of a key authorization: a token, a dot and 43 octets of a hash (RFC 8555 section 8.1).
-pub const ACME_ANSWER_OCTETS_MAX: usize = 300;
+/// Bytes of a key authorization: a token, a dot and 43 bytes of a hash (RFC 8555 section 8.1).
+pub const ACME_ANSWER_BYTES_MAX: usize = 300;
 
-/// Octets of a certificate with its chain, as PEM. A hundred names and a chain of three need about fifteen
+/// Bytes of a certificate with its chain, as PEM. A hundred names and a chain of three need about fifteen
 /// thousand.
-pub const ACME_CHAIN_OCTETS_MAX: usize = 64 << 10;
+pub const ACME_CHAIN_BYTES_MAX: usize = 64 << 10;
 
-/// Octets of the certificate's private key, as PEM. RSA with 4096 bits needs 3,300.
-pub const ACME_KEY_OCTETS_MAX: usize = 16 << 10;
+/// Bytes of the certificate's private key, as PEM. RSA with 4096 bits needs 3,300.
+pub const ACME_KEY_BYTES_MAX: usize = 16 << 10;
 
-/// Octets of the reason why an order failed. People read it in one line.
-pub const ACME_WHY_OCTETS_MAX: usize = 1_000;
+/// Bytes of the reason why an order failed. People read it in one line.
+pub const ACME_WHY_BYTES_MAX: usize = 1_000;
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum AcmeChange {
@@ -120,20 +120,20 @@ impl AcmeChange {
         match self {
             Self::Use(directory) => is_sound_directory(directory),
             Self::Stop | Self::Try { .. } => true,
-            Self::Failed { why } | Self::LeftOut { why } => why.len() <= ACME_WHY_OCTETS_MAX,
+            Self::Failed { why } | Self::LeftOut { why } => why.len() <= ACME_WHY_BYTES_MAX,
             Self::PortalNames(names) => are_sound_names(names),
             Self::Account { credentials, .. } => {
-                (1..=ACME_ACCOUNT_OCTETS_MAX).contains(&credentials.len())
+                (1..=ACME_ACCOUNT_BYTES_MAX).contains(&credentials.len())
             }
             Self::Answer {
                 token,
                 key_authorization,
             } => {
                 is_acme_token(token)
-                    && (1..=ACME_ANSWER_OCTETS_MAX).contains(&key_authorization.len())
+                    && (1..=ACME_ANSWER_BYTES_MAX).contains(&key_authorization.len())
             }
             Self::Issued(issued) => issued.is_sound(),
-            Self::NextKey(next) => (1..=ACME_KEY_OCTETS_MAX).contains(&next.key.len()),
+            Self::NextKey(next) => (1..=ACME_KEY_BYTES_MAX).contains(&next.key.len()),
         }
     }
 
@@ -227,24 +227,24 @@ impl AcmeChange {
 /// The directory needs an `https:` URL (RFC 8555 section 7.1.1).
 fn is_sound_directory(directory: &AcmeDirectory) -> bool {
     let is_contact = |contact: &String| {
-        contact.starts_with("mailto:") && contact.len() <= ACME_CONTACT_OCTETS_MAX
+        contact.starts_with("mailto:") && contact.len() <= ACME_CONTACT_BYTES_MAX
     };
     directory.url.starts_with("https://")
-        && directory.url.len() <= ACME_URL_OCTETS_MAX
+        && directory.url.len() <= ACME_URL_BYTES_MAX
         && directory.contacts.len() <= ACME_CONTACTS_MAX
         && directory.contacts.iter().all(is_contact)
-        && directory.authorities.len() <= ACME_AUTHORITIES_OCTETS_MAX
+        && directory.authorities.len() <= ACME_AUTHORITIES_BYTES_MAX
 }
 
 fn are_sound_names(names: &[String]) -> bool {
-    let is_name = |name: &String| (1..=ACME_NAME_OCTETS_MAX).contains(&name.len());
+    let is_name = |name: &String| (1..=ACME_NAME_BYTES_MAX).contains(&name.len());
     names.len() <= ACME_NAMES_MAX && names.iter().all(is_name)
 }
 
 impl AcmeIssued {
     fn is_sound(&self) -> bool {
-        (1..=ACME_CHAIN_OCTETS_MAX).contains(&self.chain.len())
-            && (1..=ACME_KEY_OCTETS_MAX).contains(&self.key.len())
+        (1..=ACME_CHAIN_BYTES_MAX).contains(&self.chain.len())
+            && (1..=ACME_KEY_BYTES_MAX).contains(&self.key.len())
             && !self.names.is_empty()
             && are_sound_names(&self.names)
     }
@@ -271,5 +271,5 @@ impl AcmeNextKey {
 #[must_use]
 pub fn is_acme_token(text: &str) -> bool {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-    (1..=ACME_TOKEN_OCTETS_MAX).contains(&text.len()) && text.bytes().all(fits)
+    (1..=ACME_TOKEN_BYTES_MAX).contains(&text.len()) && text.bytes().all(fits)
 }

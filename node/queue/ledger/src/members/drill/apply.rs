@@ -4,7 +4,7 @@ use holdfast_mail::MessageId;
 use holdfast_proto::ledger as proto;
 
 use super::{
-    DRILL_EVENT_OCTETS_MAX, DRILL_EVENTS_MAX, DRILLS_KEPT, DrillEvent, DrillKind, DrillPlan,
+    DRILL_EVENT_BYTES_MAX, DRILL_EVENTS_MAX, DRILLS_KEPT, DrillEvent, DrillKind, DrillPlan,
     DrillReport, DrillSchedule, SCHEDULE_EVERY_MIN, SCHEDULES_MAX, drills, has_valid_times,
     is_within_limits,
 };
@@ -47,7 +47,7 @@ pub(crate) fn note(tx: &mut Tx<'_>, id: MessageId, event: &DrillEvent) -> Result
     let Some(mut row) = unfinished_row(tx.kv, id)? else {
         return refuse(Refusal::UnknownDrill);
     };
-    if row.events.len() >= DRILL_EVENTS_MAX || event.what.len() > DRILL_EVENT_OCTETS_MAX {
+    if row.events.len() >= DRILL_EVENTS_MAX || event.what.len() > DRILL_EVENT_BYTES_MAX {
         return refuse(Refusal::Malformed);
     }
     row.events.push(event.clone());
@@ -63,7 +63,7 @@ pub(crate) fn end(tx: &mut Tx<'_>, id: MessageId, report: &DrillReport) -> Resul
         return refuse(Refusal::UnknownDrill);
     };
     let is_long = |seconds: &Vec<u32>| seconds.len() > SECONDS_MAX;
-    if report.why.len() > DRILL_EVENT_OCTETS_MAX
+    if report.why.len() > DRILL_EVENT_BYTES_MAX
         || is_long(&report.accepted_per_s)
         || is_long(&report.delivered_per_s)
     {

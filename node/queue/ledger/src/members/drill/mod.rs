@@ -34,9 +34,9 @@ pub const DRILL_RATE_MAX: u32 = 50;
 /// How many drills are kept with their reports: a weekly one for a year.
 pub const DRILLS_KEPT: usize = 52;
 
-/// Events of one drill. The next constant limits the octets of each.
+/// Events of one drill. The next constant limits the bytes of each.
 pub const DRILL_EVENTS_MAX: usize = 200;
-pub const DRILL_EVENT_OCTETS_MAX: usize = 200;
+pub const DRILL_EVENT_BYTES_MAX: usize = 200;
 
 /// Schedules: more than one for each kind and region.
 pub const SCHEDULES_MAX: usize = 50;
@@ -44,8 +44,8 @@ pub const SCHEDULES_MAX: usize = 50;
 /// The shortest time between two drills of a schedule.
 pub const SCHEDULE_EVERY_MIN: Duration = Duration::from_secs(3600);
 
-/// The longest name of a time zone, octets.
-const ZONE_OCTETS_MAX: usize = 64;
+/// The longest name of a time zone, bytes.
+const ZONE_BYTES_MAX: usize = 64;
 
 /// The kinds, as people type them.
 pub const KINDS: [(DrillKind, &str); 7] = [
@@ -120,9 +120,9 @@ pub fn schedules(kv: &dyn KvRead) -> Result<Vec<(String, DrillSchedule)>, KvErro
 /// Whether the time of day exists, and the texts are short enough to be stored.
 pub(crate) fn has_valid_times(schedule: &DrillSchedule) -> bool {
     let is_valid = |time: &DrillTime| {
-        time.minute < 24 * 60 && time.weekdays < 1 << 7 && time.zone.len() <= ZONE_OCTETS_MAX
+        time.minute < 24 * 60 && time.weekdays < 1 << 7 && time.zone.len() <= ZONE_BYTES_MAX
     };
-    schedule.time.as_ref().is_none_or(is_valid) && schedule.not_run.len() <= DRILL_EVENT_OCTETS_MAX
+    schedule.time.as_ref().is_none_or(is_valid) && schedule.not_run.len() <= DRILL_EVENT_BYTES_MAX
 }
 
 /// Refuses a kind that this version does not know, because only some nodes would simulate it.

@@ -19,7 +19,7 @@ use crate::{
     tables,
 };
 
-pub use other_copy::{Taken, take_domains, take_messages};
+pub use other_copy::{MergeCounts, take_domains, take_messages};
 
 /// The last reply of mail that a restore has put on hold. Operators filter by this text to release only that mail.
 const RESTORED: &str = "restored from a copy; the old cluster may have delivered it";

@@ -18,7 +18,7 @@ use crate::{DISPOSE_MAX, Disposal, Kv, KvError, KvRead, Logged, Seq, Tx, query, 
 const IN_DOUBT: &str = "older-copy: the newest copy has delivered this message, or never had it";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct MergeCounts {
     /// Messages that were unknown.
     pub taken: u64,
     /// Those of them that were put on hold, because they are so old that they may be delivered and forgotten.
@@ -57,8 +57,8 @@ pub fn take_messages(
     kv: &mut dyn Kv,
     when: &mut Logged,
     other: &dyn KvRead,
-) -> Result<Taken, KvError> {
-    let mut taken = Taken::default();
+) -> Result<MergeCounts, KvError> {
+    let mut taken = MergeCounts::default();
     let known_until = query::now(kv)?;
     let mut old: BTreeMap<Domain, Vec<_>> = BTreeMap::new();
     for body in query::all_bodies(other) {

@@ -360,7 +360,7 @@ fn a_message_of_another_survivor_is_taken_as_it_stands_there() {
     let taken = take_messages(&mut old.kv, &mut when, &other.kv).unwrap();
     assert_eq!((taken.taken, taken.refused), (4, 0));
     let again = take_messages(&mut old.kv, &mut when, &other.kv).unwrap();
-    assert_eq!(again, Taken::default());
+    assert_eq!(again, MergeCounts::default());
 
     // The bounced message comes with its fate and its content, and is not open.
     let bounced = query::finished_message(&old.kv, message(3).id).unwrap();
@@ -457,7 +457,7 @@ fn a_domain_that_only_another_survivor_has_comes_with_its_settings() {
 #[test]
 fn a_domain_from_another_survivor_gets_no_bill_for_earlier_months() {
     let (mut old, mut other) = (Old::new(), Old::new());
-    let first = crate::Month::of(LATER.at);
+    let first = crate::Month::containing(LATER.at);
     let at = first.next().start();
     for copy in [&mut old, &mut other] {
         copy.enter(Command::SetPlan {

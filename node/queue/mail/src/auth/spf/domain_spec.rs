@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::Sender;
 
 /// A longer name loses labels on its left.
-const NAME_OCTETS_MAX: usize = 253;
+const NAME_BYTES_MAX: usize = 253;
 
 /// The letters of macros in a name, and those in other texts.
 const LETTERS_IN_NAMES: &str = "slodiphv";
@@ -74,7 +74,7 @@ impl DomainSpec {
             }
         }
         let mut name = name.strip_suffix('.').unwrap_or(&name);
-        while name.len() > NAME_OCTETS_MAX {
+        while name.len() > NAME_BYTES_MAX {
             name = name.split_once('.').map_or("", |(_, rest)| rest);
         }
         name.to_owned()

@@ -24,10 +24,10 @@ const REFRESH_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// The lock of a domain is held during a fetch, so that no delivery goes without the policy meanwhile.
 #[derive(Debug, Default)]
-pub(crate) struct Policies(Mutex<HashMap<Domain, Arc<tokio::sync::Mutex<Known>>>>);
+pub(crate) struct Policies(Mutex<HashMap<Domain, Arc<tokio::sync::Mutex<CachedPolicy>>>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct CachedPolicy {
     /// The policy, and when it expires.
     policy: Option<(Arc<Policy>, Timestamp)>,
     /// The id at the last fetch. With that id, there is no fetch before this time.
@@ -65,13 +65,17 @@ impl Policies {
         fetching.await.ok()?
     }
 
-    fn entry(&self, domain: &Domain, has_record: bool) -> Option<Arc<tokio::sync::Mutex<Known>>> {
+    fn entry(
+        &self,
+        domain: &Domain,
+        has_record: bool,
+    ) -> Option<Arc<tokio::sync::Mutex<CachedPolicy>>> {
         let mut domains = self.0.lock();
         if !has_record || domains.contains_key(domain) {
             return domains.get(domain).cloned();
         }
         if domains.len() >= DOMAINS_MAX {
-            let protects = |known: &Known| known.enforced(now()).is_some();
+            let protects = |known: &CachedPolicy| known.enforced(now()).is_some();
             domains.retain(|_, known| known.try_lock().map_or(true, |it| protects(&it)));
             let spare = domains.len().saturating_sub(DOMAINS_MAX * 7 / 8);
             domains.extract_if(|_, _| true).take(spare).for_each(drop);
@@ -80,7 +84,7 @@ impl Policies {
     }
 }
 
-impl Known {
+impl CachedPolicy {
     fn is_due(&self, id: &str, now: Timestamp) -> bool {
         let fetched = self.fetched.as_ref();
         fetched.is_none_or(|(last, next_at)| last != id || *next_at <= now)
@@ -113,7 +117,7 @@ mod tests {
             let text = format!("version: STSv1\nmode: {mode}\nmx: a.example\nmax_age: 360000\n");
             Policy::parse(&text).ok()
         };
-        let mut known = Known::default();
+        let mut known = CachedPolicy::default();
         known.set("1".into(), policy("enforce"), hour(0));
         assert!(!known.is_due("1", hour(23)) && known.is_due("1", hour(24)));
         assert!(known.is_due("2", hour(1)));

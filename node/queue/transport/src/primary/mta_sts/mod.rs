@@ -13,7 +13,7 @@ use axum::http::{Request, StatusCode, header};
 use futures::future::BoxFuture;
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::Sts;
-use holdfast_mail::routing::sts::{POLICY_OCTETS_MAX, Policy, policy_id};
+use holdfast_mail::routing::sts::{POLICY_BYTES_MAX, Policy, policy_id};
 use holdfast_net::dns::{Resolver, ascii};
 use holdfast_net::tls::Trust;
 
@@ -61,7 +61,7 @@ async fn fetch(
         scope,
         certificates: Certificates::Trusted(trust),
         time_max: FETCH_TIME_MAX,
-        answer_max: POLICY_OCTETS_MAX,
+        answer_max: POLICY_BYTES_MAX,
     };
     let request =
         Request::get(format!("https://{host}/.well-known/mta-sts.txt")).body(Body::empty());
@@ -119,10 +119,7 @@ mod tests {
                 answer("200 OK\r\ncontent-type: text/html", text),
                 "not text/plain",
             ),
-            (
-                answer(plain, &"x".repeat(POLICY_OCTETS_MAX + 1)),
-                "too long",
-            ),
+            (answer(plain, &"x".repeat(POLICY_BYTES_MAX + 1)), "too long"),
         ] {
             let said = fetched(answer, true).await.unwrap_err();
             assert!(said.contains(why), "{said}");

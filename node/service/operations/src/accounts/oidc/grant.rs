@@ -20,7 +20,7 @@ use super::http::{Http, OauthHttp, secure_url};
 use super::identity::Vendor;
 use super::{Failure, Pending, Prompt, Registration, Unfit};
 
-const HINT_OCTETS_MAX: usize = 254;
+const HINT_BYTES_MAX: usize = 254;
 
 /// It tells the reader of an issuer's log what the failed request is.
 const CHECK_CODE: &str = "daily-check-of-the-backup-mail-service";
@@ -89,7 +89,7 @@ pub(super) fn authorization_url(
         ))
         .add_extra_param("nonce", pending.nonce());
     if let Prompt::Again { hint } = prompt
-        && (1..=HINT_OCTETS_MAX).contains(&hint.len())
+        && (1..=HINT_BYTES_MAX).contains(&hint.len())
     {
         request = request.add_extra_param("login_hint", hint.to_owned());
     }

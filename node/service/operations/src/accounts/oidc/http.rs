@@ -18,8 +18,8 @@ use url::Url;
 use super::{Failure, Registration};
 
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
-const ANSWER_OCTETS_MAX: usize = 128 << 10;
-const URL_OCTETS_MAX: usize = 500;
+const ANSWER_BYTES_MAX: usize = 128 << 10;
+const URL_BYTES_MAX: usize = 500;
 
 pub(super) type Sending<'a> = BoxFuture<'a, Result<HttpResponse, Failure>>;
 
@@ -65,7 +65,7 @@ impl Http for Guarded {
                 },
                 certificates: Certificates::Trusted(Trust::Roots),
                 time_max: REQUEST_TIME_MAX,
-                answer_max: ANSWER_OCTETS_MAX,
+                answer_max: ANSWER_BYTES_MAX,
             };
             client.request(request).await
         })
@@ -115,7 +115,7 @@ fn with_plain_tildes(login: &HeaderValue) -> Option<HeaderValue> {
 /// Each URL passes here before a request or a browser goes to it. `name` begins the error's text.
 pub(super) fn secure_url(name: &str, text: &str) -> Result<Url, Failure> {
     let is_plain =
-        text.len() <= URL_OCTETS_MAX && text.bytes().all(|it| it.is_ascii_graphic() && it != b'\\');
+        text.len() <= URL_BYTES_MAX && text.bytes().all(|it| it.is_ascii_graphic() && it != b'\\');
     if is_plain
         && text.starts_with("https://")
         && let Ok(url) = Url::parse(text)
@@ -126,7 +126,7 @@ pub(super) fn secure_url(name: &str, text: &str) -> Result<Url, Failure> {
         return Ok(url);
     }
     Err(Failure::Setup(format!(
-        "{name} must begin with https://, and have at most {URL_OCTETS_MAX} ASCII characters, without a login, a space or a #"
+        "{name} must begin with https://, and have at most {URL_BYTES_MAX} ASCII characters, without a login, a space or a #"
     )))
 }
 

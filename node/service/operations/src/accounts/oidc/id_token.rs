@@ -13,7 +13,7 @@ const KEYS_MAX: usize = 32;
 const TRIED_MAX: usize = 4;
 
 /// The longest member of a key: an RSA modulus of 8192 bits.
-const MEMBER_OCTETS_MAX: usize = 1400;
+const MEMBER_BYTES_MAX: usize = 1400;
 
 /// How far the issuer's clock may be behind ours, and ahead of it.
 const BEHIND_SECONDS_MAX: f64 = 60.0;
@@ -69,11 +69,7 @@ impl Keys {
 
 impl Key {
     fn read(jwk: &Value) -> Option<Self> {
-        let member = |name: &str| {
-            jwk[name]
-                .as_str()
-                .filter(|it| it.len() <= MEMBER_OCTETS_MAX)
-        };
+        let member = |name: &str| jwk[name].as_str().filter(|it| it.len() <= MEMBER_BYTES_MAX);
         if jwk.get("use").is_some_and(|it| it != "sig") {
             return None;
         }

@@ -13,7 +13,7 @@ use super::{Failure, TokenFault};
 /// Entra's tenant for all private Microsoft accounts.
 pub(super) const PERSONAL_TENANT: &str = "9188040d-6c67-4c5b-b112-36a304b66dad";
 
-const SUBJECT_OCTETS_MAX: usize = 255;
+const SUBJECT_BYTES_MAX: usize = 255;
 
 /// The person of a verified token. Only [`Self::member`] and [`Self::mailbox`] may decide what that person opens.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ impl Identity {
     pub(super) fn new(issuer: &str, claims: Value) -> Result<Self, TokenFault> {
         let subject = claims["sub"]
             .as_str()
-            .filter(|it| (1..=SUBJECT_OCTETS_MAX).contains(&it.len()));
+            .filter(|it| (1..=SUBJECT_BYTES_MAX).contains(&it.len()));
         let subject = subject.ok_or(TokenFault::Subject)?.to_owned();
         let vendor = match Vendor::at(issuer) {
             // Entra has more hosts than we know.

@@ -16,7 +16,7 @@ use super::{Failure, Registration};
 /// How long a person may take at the issuer.
 pub const SIGN_IN_TIME: Duration = Duration::from_secs(10 * 60);
 
-const SECRET_OCTETS: usize = 32;
+const SECRET_BYTES: usize = 32;
 
 /// A sign-in that this browser has begun.
 pub struct Pending {
@@ -33,7 +33,7 @@ pub fn browser_secret(cookie: Option<&str>) -> Result<String, Failure> {
     if let Some(known) = cookie.filter(|it| is_secret(it)) {
         return Ok(known.to_owned());
     }
-    let mut secret = [0; SECRET_OCTETS];
+    let mut secret = [0; SECRET_BYTES];
     getrandom::fill(&mut secret).map_err(Failure::internal)?;
     Ok(URL_SAFE_NO_PAD.encode(secret))
 }
@@ -41,7 +41,7 @@ pub fn browser_secret(cookie: Option<&str>) -> Result<String, Failure> {
 fn is_secret(cookie: &str) -> bool {
     URL_SAFE_NO_PAD
         .decode(cookie)
-        .is_ok_and(|it| it.len() == SECRET_OCTETS)
+        .is_ok_and(|it| it.len() == SECRET_BYTES)
 }
 
 impl StateKey {

@@ -22,7 +22,7 @@ use crate::watch::zones;
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The findings of all nodes, the worst first, each with the names of the nodes.
-pub struct Found {
+pub struct ZoneFindings {
     pub findings: BTreeMap<Finding, Vec<String>>,
     /// Nodes that could not check, and why.
     pub silent: Vec<(String, String)>,
@@ -147,7 +147,7 @@ pub fn advice<'a>(
             }
         };
         // The TLSA records follow the last line of `Zone::lines`, which says that they belong in the nodes' zones.
-        let tlsa = TlsaRecords::of(&view, &ours)?;
+        let tlsa = TlsaRecords::read(&view, &ours)?;
         let next = tlsa.next.map(|(_, lines)| lines).unwrap_or_default();
         let tlsa = tlsa.now.iter().chain(&next);
         let tlsa: String = tlsa.map(|line| format!(";   {line}\n")).collect();
@@ -210,7 +210,7 @@ fn choose_mx_hosts(
 }
 
 /// Has every node check the domain, and brings its state up to date.
-pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Found> {
+pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, ZoneFindings> {
     Box::pin(async move {
         let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
         let mut silent = Vec::new();
@@ -228,7 +228,7 @@ pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Foun
                 Err(why) => silent.push((node, why)),
             }
         }
-        Found { findings, silent }
+        ZoneFindings { findings, silent }
     })
 }
 

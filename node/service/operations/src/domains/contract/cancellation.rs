@@ -34,7 +34,7 @@ pub async fn begin(cluster: &Cluster, person: &Person, name: &str) -> Result<(),
 pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let ending = async {
-            let mut ticker = Ticker::of("cancellations");
+            let mut ticker = Ticker::for_task("cancellations");
             loop {
                 ticker.after(sleep(POLL_EVERY)).await;
                 if !cluster.is_acting_leader() {

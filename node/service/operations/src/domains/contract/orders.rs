@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
-    Command, Order, PolicyChange, REFERENCE_OCTETS_MAX, Refusal, Terms, level, query,
+    Command, Order, PolicyChange, REFERENCE_BYTES_MAX, Refusal, Terms, level, query,
 };
 
 use super::{proof, retired};
@@ -76,11 +76,10 @@ pub fn place<'a>(
 }
 
 fn check_reference(reference: &str) -> Result<(), Error> {
-    if !(1..=REFERENCE_OCTETS_MAX).contains(&reference.len())
-        || reference.contains(char::is_control)
+    if !(1..=REFERENCE_BYTES_MAX).contains(&reference.len()) || reference.contains(char::is_control)
     {
         return Err(Error::wrong(format!(
-            "a reference is one line of 1 to {REFERENCE_OCTETS_MAX} bytes"
+            "a reference is one line of 1 to {REFERENCE_BYTES_MAX} bytes"
         )));
     }
     Ok(())

@@ -21,7 +21,7 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) fn new_code() -> String {
     let random = holdfast_system::random::<16>();
-    random.iter().map(|octet| format!("{octet:02x}")).collect()
+    random.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The code with which an order takes a name from another one. Only the owner of the zone can publish the code, so it

@@ -13,7 +13,7 @@ pub(crate) struct DryRun<'a> {
 
 impl<'a> DryRun<'a> {
     /// A command that the ledger refuses changes nothing.
-    pub(crate) fn of(
+    pub(crate) fn run(
         view: &'a dyn KvRead,
         commands: &[Command],
         at: Timestamp,
@@ -81,7 +81,7 @@ mod tests {
             state.put(key.as_bytes(), b"old");
         }
         let mut changed = state.clone();
-        let mut dry_run = DryRun::of(&state, &[], Timestamp(0)).unwrap();
+        let mut dry_run = DryRun::run(&state, &[], Timestamp(0)).unwrap();
         for kv in [&mut dry_run as &mut dyn Kv, &mut changed] {
             kv.delete(b"b1");
             kv.delete(b"b2");

@@ -81,7 +81,7 @@ impl Shortened {
         now: Timestamp,
     ) -> Result<Option<Self>, KvError> {
         let now = now.max(query::now(view)?);
-        let after = DryRun::of(view, commands, now)?;
+        let after = DryRun::run(view, commands, now)?;
         let mut found = Self {
             before: Some(Duration::ZERO),
             first: Some(Timestamp(u64::MAX)),

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use holdfast_decoder::lists::{ENTRIES_OCTETS_MAX, TOO_MANY_ENTRIES};
+use holdfast_decoder::lists::{ENTRIES_BYTES_MAX, TOO_MANY_ENTRIES};
 use holdfast_recipient_files::paging::Gap;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
@@ -16,14 +16,14 @@ const FETCH_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A fetch is large if it has a longer answer, or more names or records.
-const SMALL_OCTETS_MAX: usize = 256 << 10;
+const SMALL_BYTES_MAX: usize = 256 << 10;
 const SMALL_ENTRIES_MAX: usize = 5_000;
 
 static LARGE_FETCHES: Semaphore = Semaphore::const_new(32);
 
-/// Fetches that have more entries of people than [`FEW_PEOPLE_OCTETS_MAX`].
+/// Fetches that have more entries of people than [`FEW_PEOPLE_BYTES_MAX`].
 static LARGE_FETCHES_OF_PEOPLE: Semaphore = Semaphore::const_new(4);
-const FEW_PEOPLE_OCTETS_MAX: usize = 1 << 20;
+const FEW_PEOPLE_BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct Budget {
     pub(super) deadline: Deadline,
@@ -55,8 +55,8 @@ impl Budget {
     }
 
     /// Waits until the fetch may buffer so much of an answer.
-    pub(super) async fn reserve_octets(&mut self, octets: usize) {
-        self.take_slot_if(octets > SMALL_OCTETS_MAX).await;
+    pub(super) async fn reserve_bytes(&mut self, bytes: usize) {
+        self.take_slot_if(bytes > SMALL_BYTES_MAX).await;
     }
 
     /// Waits until the fetch may go on with so many names or records.
@@ -66,11 +66,11 @@ impl Budget {
 
     /// Waits until the fetch may go on with these entries of people.
     pub(super) async fn reserve_people(&mut self, entries: &[u8]) -> Result<(), String> {
-        if entries.len() > ENTRIES_OCTETS_MAX {
+        if entries.len() > ENTRIES_BYTES_MAX {
             return Err(TOO_MANY_ENTRIES.to_owned());
         }
-        self.reserve_octets(entries.len()).await;
-        if entries.len() > FEW_PEOPLE_OCTETS_MAX && self.people_slot.is_none() {
+        self.reserve_bytes(entries.len()).await;
+        if entries.len() > FEW_PEOPLE_BYTES_MAX && self.people_slot.is_none() {
             self.people_slot = LARGE_FETCHES_OF_PEOPLE.acquire().await.ok();
         }
         Ok(())
@@ -96,7 +96,7 @@ mod tests {
             large_fetches: &ONE,
             ..Budget::new()
         });
-        large.reserve_octets(8 << 20).await;
+        large.reserve_bytes(8 << 20).await;
         assert!(large.reserve_entries(50_000).now_or_never().is_some());
         assert!(other.reserve_entries(4_000).now_or_never().is_some());
         assert!(other.reserve_entries(50_000).now_or_never().is_none());

@@ -5,14 +5,16 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
-    Command, FETCH_EVERY_MAX, FETCH_EVERY_MIN, NEXT_SERVERS_MAX, PEM_OCTETS_MAX, SOURCE_OCTETS_MAX,
+    Command, FETCH_EVERY_MAX, FETCH_EVERY_MIN, NEXT_SERVERS_MAX, PEM_BYTES_MAX, SOURCE_BYTES_MAX,
     Source, query,
 };
 use holdfast_mail::Timestamp;
 use holdfast_system::spawn;
 use tokio::time::timeout;
 
-use super::{Budget, FETCH_EVERY_DEFAULT, Wanted, check, people, shown_url, store, without_path};
+use super::{
+    Budget, FETCH_EVERY_DEFAULT, FetchKind, check, people, shown_url, store, without_path,
+};
 use crate::audit::COMMAND_TIME_MAX;
 use crate::domains::change::{self, Change};
 use crate::domains::names;
@@ -39,7 +41,7 @@ impl NewSource {
             ));
         }
         let is_line =
-            |text: &String| text.len() <= SOURCE_OCTETS_MAX && !text.contains(char::is_control);
+            |text: &String| text.len() <= SOURCE_BYTES_MAX && !text.contains(char::is_control);
         let lines = [
             &source.url,
             &source.user,
@@ -49,13 +51,13 @@ impl NewSource {
         ];
         if !lines.into_iter().all(is_line) {
             let why = format!(
-                "URLs, scope, login and secret are one line of at most {SOURCE_OCTETS_MAX} bytes each"
+                "URLs, scope, login and secret are one line of at most {SOURCE_BYTES_MAX} bytes each"
             );
             return Err(Error::wrong(why));
         }
-        if source.authority.len().max(source.client_certificate.len()) > PEM_OCTETS_MAX {
+        if source.authority.len().max(source.client_certificate.len()) > PEM_BYTES_MAX {
             return Err(Error::wrong(format!(
-                "an authority or a client certificate has at most {PEM_OCTETS_MAX} bytes"
+                "an authority or a client certificate has at most {PEM_BYTES_MAX} bytes"
             )));
         }
         if source.next_servers.len() > NEXT_SERVERS_MAX || !source.next_servers.iter().all(is_line)
@@ -75,7 +77,7 @@ impl NewSource {
 }
 
 /// What people may see of a source.
-pub struct Shown {
+pub struct SourceView {
     /// The source without its secret, its client certificate, and the paths of HTTPS URLs.
     pub source: Source,
     pub has_client_certificate: bool,
@@ -84,8 +86,8 @@ pub struct Shown {
     pub error: Option<String>,
 }
 
-impl Shown {
-    pub fn of(source: &Source) -> Self {
+impl SourceView {
+    pub fn from_source(source: &Source) -> Self {
         Self {
             source: Source {
                 url: shown_url(source),
@@ -145,7 +147,7 @@ pub fn fetch<'a>(
         // The fetch has its own task, so it continues if the person stops waiting.
         let fetching = spawn(async move {
             let mut budget = Budget::new();
-            let fetched = super::fetch(&cluster, &record, Wanted::Recipients, &mut budget).await;
+            let fetched = super::fetch(&cluster, &record, FetchKind::Recipients, &mut budget).await;
             let stored = store(&cluster, &person, &record, fetched, is_confirmed).await;
             people::refresh(&cluster, &record, &mut budget, is_confirmed).await;
             stored

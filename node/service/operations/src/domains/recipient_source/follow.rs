@@ -11,9 +11,9 @@ use url::form_urlencoded;
 use super::budget::Budget;
 use super::{ENTRIES_MAX, check_length};
 
-/// These limits allow 100,000 people in pages of 50, with 2,500 octets for each person.
+/// These limits allow 100,000 people in pages of 50, with 2,500 bytes for each person.
 const PAGES_MAX: usize = 2_000;
-pub(super) const ALL_PAGES_OCTETS_MAX: usize = 256 << 20;
+pub(super) const ALL_PAGES_BYTES_MAX: usize = 256 << 20;
 
 pub(super) trait Server {
     fn page(
@@ -27,7 +27,7 @@ pub(super) trait Server {
 pub(super) struct Answer {
     /// The URL that answered, after any redirects.
     pub(super) url: Uri,
-    pub(super) octets: usize,
+    pub(super) bytes: usize,
     pub(super) page: Page,
     /// See [`List::entries`].
     pub(super) entries: String,
@@ -47,18 +47,16 @@ pub(super) async fn all_pages(
     }));
     let mut pages = Pages::new(&query, is_declared_whole);
     let mut asked = HashSet::new();
-    let mut octets = 0;
+    let mut bytes = 0;
     let mut entries = Vec::new();
     let deadline = budget.deadline;
     let end = loop {
-        if asked.len() == PAGES_MAX
-            || pages.records() > ENTRIES_MAX
-            || octets > ALL_PAGES_OCTETS_MAX
+        if asked.len() == PAGES_MAX || pages.records() > ENTRIES_MAX || bytes > ALL_PAGES_BYTES_MAX
         {
             break Some(Gap::TooLong {
                 pages: PAGES_MAX,
                 records: ENTRIES_MAX,
-                mebibytes: ALL_PAGES_OCTETS_MAX >> 20,
+                mebibytes: ALL_PAGES_BYTES_MAX >> 20,
             });
         }
         if !asked.insert(blake3::hash(url.to_string().as_bytes())) {
@@ -82,7 +80,7 @@ pub(super) async fn all_pages(
             }
             Err(too_slow) => break Some(too_slow),
         };
-        octets += answer.octets;
+        bytes += answer.bytes;
         entries.extend(answer.entries.into_bytes());
         let step = pages.add(answer.page);
         check_length(pages.names(), domain)?;
@@ -102,7 +100,7 @@ pub(super) async fn all_pages(
 
 pub(super) fn is_same_server(one: &Uri, other: &Uri) -> bool {
     let server = |url| {
-        UrlOrigin::of(url)
+        UrlOrigin::from_url(url)
             .ok()
             .map(|it| (it.host.to_ascii_lowercase(), it.port))
     };
@@ -159,7 +157,7 @@ mod tests {
             let page = Page::read(body.as_bytes(), &[], &domain(), first).unwrap();
             Ok(Answer {
                 url,
-                octets: body.len(),
+                bytes: body.len(),
                 page,
                 entries: String::new(),
             })

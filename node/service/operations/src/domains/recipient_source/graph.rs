@@ -11,8 +11,8 @@ use holdfast_transport::http_client::redirected;
 use url::Url;
 
 use super::budget::Budget;
-use super::follow::{ALL_PAGES_OCTETS_MAX, is_same_server};
-use super::{ENTRIES_MAX, Wanted, check_length};
+use super::follow::{ALL_PAGES_BYTES_MAX, is_same_server};
+use super::{ENTRIES_MAX, FetchKind, check_length};
 
 const HOST: &str = "graph.microsoft.com";
 const VERSION: &str = "/v1.0";
@@ -30,7 +30,7 @@ pub(super) trait Tenant {
 }
 
 pub(super) struct Answer {
-    pub(super) octets: usize,
+    pub(super) bytes: usize,
     pub(super) page: Page,
     /// See [`List::entries`].
     pub(super) entries: String,
@@ -58,7 +58,7 @@ pub(super) async fn all_pages(
     tenant: &impl Tenant,
     origin: &str,
     domain: &Domain,
-    wanted: Wanted,
+    wanted: FetchKind,
     budget: &mut Budget,
 ) -> Result<List, String> {
     let root = format!("{origin}{VERSION}/").parse::<Uri>();
@@ -70,11 +70,11 @@ pub(super) async fn all_pages(
             break None;
         };
         page += 1;
-        if page > PAGES_MAX || walk.records > ENTRIES_MAX || walk.octets > ALL_PAGES_OCTETS_MAX {
+        if page > PAGES_MAX || walk.records > ENTRIES_MAX || walk.bytes > ALL_PAGES_BYTES_MAX {
             break Some(Gap::TooLong {
                 pages: PAGES_MAX,
                 records: ENTRIES_MAX,
-                mebibytes: ALL_PAGES_OCTETS_MAX >> 20,
+                mebibytes: ALL_PAGES_BYTES_MAX >> 20,
             });
         }
         let asked = deadline
@@ -90,24 +90,24 @@ pub(super) async fn all_pages(
     if failure.is_none() && walk.list.names.is_empty() {
         return Err(NoList::NoRecipient(domain.to_string()).to_string());
     }
-    let gap = failure.or((wanted == Wanted::Recipients).then_some(Gap::NotInGraph));
+    let gap = failure.or((wanted == FetchKind::Recipients).then_some(Gap::NotInGraph));
     Ok(List { gap, ..walk.list })
 }
 
 struct Walk {
     root: Uri,
-    wanted: Wanted,
+    wanted: FetchKind,
     /// The link to the next page of each unfinished collection.
     open: VecDeque<(String, Collection)>,
     asked: HashSet<blake3::Hash>,
     records: usize,
-    octets: usize,
+    bytes: usize,
     list: List,
 }
 
 impl Walk {
-    fn new(root: Uri, wanted: Wanted) -> Self {
-        let contacts = (wanted == Wanted::Recipients).then_some(Collection::Contacts);
+    fn new(root: Uri, wanted: FetchKind) -> Self {
+        let contacts = (wanted == FetchKind::Recipients).then_some(Collection::Contacts);
         let all = [Collection::Users, Collection::Groups]
             .into_iter()
             .chain(contacts);
@@ -117,7 +117,7 @@ impl Walk {
             open: all.map(|it| (it.first_page(), it)).collect(),
             asked: HashSet::new(),
             records: 0,
-            octets: 0,
+            bytes: 0,
             list: List::default(),
         }
     }
@@ -139,19 +139,19 @@ impl Walk {
             .reserve_entries(self.records.max(self.list.names.len()))
             .await;
         let Answer {
-            octets,
+            bytes,
             page,
             entries,
         } = tenant
             .collection_page(url, collection.clone(), budget)
             .await?;
-        self.octets += octets;
+        self.bytes += bytes;
         self.records += page.records;
         self.list.names.extend(page.names);
         if let Some(next) = page.next {
             self.open.push_front((next, collection));
         }
-        if self.wanted == Wanted::People {
+        if self.wanted == FetchKind::People {
             self.list.entries.extend(entries.into_bytes());
             let members = page.members.into_iter().map(|it| (it.first_page(), it));
             self.open.extend(members);
@@ -188,14 +188,14 @@ mod tests {
                 page.next = self.1.map(str::to_owned);
             }
             Ok(Answer {
-                octets: 1,
+                bytes: 1,
                 page,
                 entries: " ".to_owned(),
             })
         }
     }
 
-    async fn fetched(tenant: Groups, wanted: Wanted) -> Result<List, String> {
+    async fn fetched(tenant: Groups, wanted: FetchKind) -> Result<List, String> {
         let domain = Domain::parse("a.example").unwrap();
         all_pages(
             &tenant,
@@ -209,21 +209,29 @@ mod tests {
 
     #[tokio::test]
     async fn the_members_of_ten_thousand_groups_are_read_but_not_of_any_number() {
-        let list = fetched(Groups(10_000, None), Wanted::People).await.unwrap();
+        let list = fetched(Groups(10_000, None), FetchKind::People)
+            .await
+            .unwrap();
         assert_eq!((list.entries.len(), list.gap), (10_002, None));
-        let list = fetched(Groups(30_000, None), Wanted::People).await.unwrap();
+        let list = fetched(Groups(30_000, None), FetchKind::People)
+            .await
+            .unwrap();
         assert!(matches!(list.gap, Some(Gap::TooLong { .. })));
     }
 
     #[tokio::test]
     async fn no_declaration_makes_a_list_whole_that_is_empty_or_has_a_bad_link() {
-        assert!(fetched(Groups(0, None), Wanted::Recipients).await.is_err());
+        assert!(
+            fetched(Groups(0, None), FetchKind::Recipients)
+                .await
+                .is_err()
+        );
         for link in [
             "https://far.example/2",
             "http://graph.example/2",
             "https://graph.example/again",
         ] {
-            let list = fetched(Groups(1, Some(link)), Wanted::Recipients).await;
+            let list = fetched(Groups(1, Some(link)), FetchKind::Recipients).await;
             assert!(list.unwrap().declared_whole().gap.is_some(), "{link}");
         }
     }

@@ -21,10 +21,10 @@ use super::budget::{ANSWER_TIME_MAX, Budget};
 use super::follow::{self, Answer, Server, is_same_server};
 use super::graph::{self, Tenant};
 use super::login::Login;
-use super::{Wanted, check_ip_literal, ended_before_answer, identity, trust};
+use super::{FetchKind, check_ip_literal, ended_before_answer, identity, trust};
 
-/// Octets of a list: 100,000 addresses of 80 octets. Many lists are in memory at a time.
-const LIST_OCTETS_MAX: usize = 8 << 20;
+/// Bytes of a list: 100,000 addresses of 80 bytes. Many lists are in memory at a time.
+const LIST_BYTES_MAX: usize = 8 << 20;
 
 /// How often one page is asked for again after 429, and how long these waits may be together.
 const RETRIES_MAX: usize = 8;
@@ -40,7 +40,7 @@ pub(super) fn check(source: &Source) -> Result<(), String> {
     if !source.token_url.is_empty() {
         let token_url = source.token_url.parse::<Uri>().ok();
         let token_url = token_url
-            .filter(|url| UrlOrigin::of(url).is_ok_and(|it| it.is_secure))
+            .filter(|url| UrlOrigin::from_url(url).is_ok_and(|it| it.is_secure))
             .ok_or("a token URL begins with https://, and has a host and no login")?;
         check_url(source, &token_url).map_err(|why| format!("the token URL: {why}"))?;
         graph::check(source)?;
@@ -56,7 +56,7 @@ fn url(source: &Source) -> Result<Uri, String> {
 }
 
 fn check_url(source: &Source, url: &Uri) -> Result<(), String> {
-    match UrlOrigin::of(url) {
+    match UrlOrigin::from_url(url) {
         Ok(place) if place.is_secure && (source.private || matches!(place.port, 443 | 1024..)) => {
             check_ip_literal(source, place.host)
         }
@@ -76,7 +76,7 @@ pub(super) async fn fetch(
     scope: Scope<'_>,
     source: &Source,
     domain: &Domain,
-    wanted: Wanted,
+    wanted: FetchKind,
     budget: &mut Budget,
 ) -> Result<List, String> {
     let client = Client {
@@ -87,7 +87,7 @@ pub(super) async fn fetch(
             None => Certificates::Trusted(trust(source)),
         },
         time_max: ANSWER_TIME_MAX,
-        answer_max: LIST_OCTETS_MAX,
+        answer_max: LIST_BYTES_MAX,
     };
     let site = Site {
         client,
@@ -107,7 +107,7 @@ struct Site<'a> {
     login: Login<'a>,
     source: &'a Source,
     domain: &'a Domain,
-    wanted: Wanted,
+    wanted: FetchKind,
 }
 
 impl Server for Site<'_> {
@@ -139,7 +139,7 @@ impl Server for Site<'_> {
             .map_err(unread)?
             .answer?;
         let mut entries = String::new();
-        if self.wanted == Wanted::People {
+        if self.wanted == FetchKind::People {
             let domain = self.domain.to_string();
             entries = holdfast_decoder::run(customer, PageOfPeople { domain }, &[&body])
                 .await
@@ -148,7 +148,7 @@ impl Server for Site<'_> {
         }
         Ok(Answer {
             url,
-            octets: body.len(),
+            bytes: body.len(),
             page,
             entries,
         })
@@ -174,7 +174,7 @@ impl Tenant for Site<'_> {
             .map_err(|why| format!("the list was not read: {why}"))?
             .answer?;
         Ok(graph::Answer {
-            octets: body.len(),
+            bytes: body.len(),
             page,
             entries,
         })
@@ -259,14 +259,14 @@ fn next_wait(headers: &HeaderMap, waits: &[Duration]) -> Option<Duration> {
 /// Reads the body. The time spent waiting for memory does not count against the server's timeout.
 async fn receive(body: Body, budget: &mut Budget) -> Result<Vec<u8>, String> {
     let mut pieces = body.into_data_stream();
-    let mut octets = Vec::new();
+    let mut bytes = Vec::new();
     let mut time_left = ANSWER_TIME_MAX;
     loop {
         let begun = Instant::now();
         match timeout(time_left, pieces.next()).await {
-            Ok(None) => return Ok(octets),
-            Ok(Some(Ok(piece))) if octets.len() + piece.len() <= LIST_OCTETS_MAX => {
-                octets.extend_from_slice(&piece)
+            Ok(None) => return Ok(bytes),
+            Ok(Some(Ok(piece))) if bytes.len() + piece.len() <= LIST_BYTES_MAX => {
+                bytes.extend_from_slice(&piece)
             }
             Ok(Some(_)) => {
                 return Err(
@@ -277,7 +277,7 @@ async fn receive(body: Body, budget: &mut Budget) -> Result<Vec<u8>, String> {
             Err(_) => return Err(Error::Late.to_string()),
         }
         time_left = time_left.saturating_sub(begun.elapsed());
-        budget.reserve_octets(octets.len()).await;
+        budget.reserve_bytes(bytes.len()).await;
     }
 }
 
@@ -300,10 +300,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_that_never_ends_is_given_up_by_its_time_or_its_size() {
-        for (octets, why) in [(1, "in time"), (1 << 20, "8 MiB")] {
+        for (bytes, why) in [(1, "in time"), (1 << 20, "8 MiB")] {
             let pieces = futures::stream::repeat(()).then(move |()| async move {
                 sleep(Duration::from_secs(1)).await;
-                std::io::Result::Ok(vec![b'a'; octets])
+                std::io::Result::Ok(vec![b'a'; bytes])
             });
             let received = receive(Body::from_stream(pieces), &mut Budget::new()).await;
             assert!(received.unwrap_err().contains(why));

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::graph;
 use crate::accounts::oidc::{AccessToken, client_token};
 
-const TOKEN_ANSWER_OCTETS_MAX: usize = 64 << 10;
+const TOKEN_ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// The login of one fetch. Its token is not stored.
 pub(super) struct Login<'a> {
@@ -69,7 +69,7 @@ impl<'a> Login<'a> {
         };
         let client = Client {
             certificates: client.certificates.clone(),
-            answer_max: TOKEN_ANSWER_OCTETS_MAX,
+            answer_max: TOKEN_ANSWER_BYTES_MAX,
             ..*client
         };
         let asked_at = Instant::now();

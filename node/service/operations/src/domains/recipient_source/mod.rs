@@ -47,7 +47,7 @@ const ENTRIES_MAX: usize = 10 * RECIPIENTS_MAX;
 
 /// What a fetch asks the source for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+enum FetchKind {
     Recipients,
     People,
 }
@@ -240,7 +240,7 @@ async fn store(
 async fn fetch(
     cluster: &Cluster,
     record: &SourceRecord,
-    wanted: Wanted,
+    wanted: FetchKind,
     budget: &mut Budget,
 ) -> Result<List, String> {
     let domain = &record.domain;

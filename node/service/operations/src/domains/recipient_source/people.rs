@@ -6,7 +6,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Command, FETCHER, SourceRecord, query};
 use holdfast_mail::printable::controls;
 
-use super::{Budget, Wanted, fetch};
+use super::{Budget, FetchKind, fetch};
 use crate::audit::{commit, deadline};
 use crate::people::Editor;
 use crate::people::feed::Shortfall;
@@ -41,7 +41,7 @@ async fn feed(
     let Some((consent, account)) = consent_now()?.zip(feeder) else {
         return Ok(());
     };
-    let fetched = fetch(cluster, record, Wanted::People, budget).await;
+    let fetched = fetch(cluster, record, FetchKind::People, budget).await;
     cluster.read_barrier().await;
     // Another fetch may have stored a newer list, in which a person has left.
     if consent_now()?

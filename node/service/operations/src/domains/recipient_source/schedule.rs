@@ -15,7 +15,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Budget, PROPOSAL_TIME_MAX, Wanted, fetch, people, store};
+use super::{Budget, FetchKind, PROPOSAL_TIME_MAX, fetch, people, store};
 use crate::Person;
 
 /// Fetches at a time. `budget.rs` bounds their memory.
@@ -30,7 +30,7 @@ const POLL_EVERY: Duration = Duration::from_secs(3);
 pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let fetching = async {
-            let mut ticker = Ticker::of("sources of recipients");
+            let mut ticker = Ticker::for_task("sources of recipients");
             let mut fetches = Fetches::new();
             let mut next_poll = Instant::now() + POLL_EVERY;
             loop {
@@ -87,7 +87,7 @@ async fn refresh(cluster: Cluster, record: SourceRecord) {
         return;
     }
     let mut budget = Budget::new();
-    let fetched = fetch(&cluster, &record, Wanted::Recipients, &mut budget).await;
+    let fetched = fetch(&cluster, &record, FetchKind::Recipients, &mut budget).await;
     if !is_superseded(&cluster, &record).await {
         let person = Person::service(FETCHER, &cluster);
         let _recorded = store(&cluster, &person, &record, fetched, false).await;

@@ -34,7 +34,7 @@ pub enum Mode {
 
 impl Mode {
     #[must_use]
-    pub fn of(policy: &Policy) -> Self {
+    pub fn from_policy(policy: &Policy) -> Self {
         match (policy.verify, policy.listed_only) {
             (true, _) => Self::Verify,
             (false, true) => Self::Listed,
@@ -148,7 +148,7 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
     let listed = query::recipients(view, domain, None, usize::MAX)?;
     let listed: BTreeSet<String> = listed.into_iter().collect();
     let add = distinct(&change.add);
-    let difference = Difference::of(&listed, &add, &distinct(&change.remove), change.clear);
+    let difference = Difference::between(&listed, &add, &distinct(&change.remove), change.clear);
     let lost = query::lost_names(view, domain, None, usize::MAX)?;
     let found = lost.iter().filter(|name| add.contains(*name)).count();
     let [listed, removed, lost, found] =

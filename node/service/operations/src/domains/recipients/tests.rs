@@ -1,5 +1,5 @@
 use holdfast_fixtures::ledger::TestState;
-use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn a_recipient_is_named_with_or_without_the_domain() {
     for (text, expected) in [("joe", "joe"), ("joe@A.example", "joe"), ("*", "*")] {
         assert_eq!(parse(text, &domain()).unwrap(), expected);
     }
-    let long = "a".repeat(LOCAL_PART_OCTETS_MAX + 1);
+    let long = "a".repeat(LOCAL_PART_BYTES_MAX + 1);
     for text in [
         "joe@b.example",
         "",

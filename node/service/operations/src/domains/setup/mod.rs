@@ -113,7 +113,7 @@ impl Step {
 
 #[must_use]
 pub fn guide(product: Product, domain: &Domain, published: &Published) -> Guide {
-    let words = Placeholders::of(domain, published);
+    let words = Placeholders::new(domain, published);
     let (steps, signs) = product
         .text()
         .split_once("\n---\n")
@@ -151,7 +151,7 @@ struct Placeholders {
 }
 
 impl Placeholders {
-    fn of(domain: &Domain, published: &Published) -> Self {
+    fn new(domain: &Domain, published: &Published) -> Self {
         let addresses = published.addresses();
         let joined = |write: fn(&IpAddr) -> Option<String>, between: &str| {
             let written: Vec<String> = addresses.iter().filter_map(write).collect();
@@ -222,7 +222,7 @@ mod tests {
     use super::node_addresses::NodeAddresses;
     use super::*;
 
-    fn of(product: Product) -> Guide {
+    fn guide_for(product: Product) -> Guide {
         let addresses = ["192.0.2.1", "198.51.100.1", "2001:db8::1"];
         let published = Published {
             name: "nodes.ours.example".to_owned(),
@@ -240,7 +240,7 @@ mod tests {
     fn every_product_has_steps_with_the_real_addresses_and_signs_of_success() {
         for product in Product::ALL {
             assert_eq!(Product::named(product.word()), Some(product));
-            let guide = of(product);
+            let guide = guide_for(product);
             let texts = guide.steps.iter().map(|step| step.text.clone());
             let pastes = guide.steps.iter().map(|step| step.paste.clone());
             let all: Vec<String> = texts.chain(pastes).chain(guide.signs.clone()).collect();
@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn addresses_are_written_as_each_product_reads_them() {
         let pasted = |product| {
-            let steps = of(product).steps.into_iter();
+            let steps = guide_for(product).steps.into_iter();
             steps.map(|step| step.paste).collect::<Vec<_>>().join("\n")
         };
         let microsoft = pasted(Product::Microsoft365);
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn the_steps_for_google_say_who_applies_dmarc_and_at_which_price() {
-        let steps = of(Product::Google).steps;
+        let steps = guide_for(Product::Google).steps;
         for (option, words) in [
             ("--while-up defer", "leaves SPF and DMARC"),
             ("--sender-check refuse", "mailing lists"),

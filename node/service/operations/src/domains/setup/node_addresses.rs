@@ -63,10 +63,10 @@ impl Published {
         let looks = members
             .iter()
             .map(|it| NodeAddresses::look_up(cluster.resolver(), &it.smtp_name));
-        Self::of(join_all(looks).await)
+        Self::from_nodes(join_all(looks).await)
     }
 
-    pub(crate) fn of(nodes: Vec<NodeAddresses>) -> Self {
+    pub(crate) fn from_nodes(nodes: Vec<NodeAddresses>) -> Self {
         let name = published_name(nodes.iter().map(|node| node.host.as_str()));
         let addresses: BTreeSet<IpAddr> =
             nodes.iter().flat_map(|it| it.addresses.clone()).collect();
@@ -161,10 +161,10 @@ pub(crate) async fn addresses_of(resolver: &Resolver, host: &str) -> Addresses {
 
 impl NodeAddresses {
     pub(crate) async fn look_up(resolver: &Resolver, host: &str) -> Self {
-        Self::of(ascii(host), addresses_of(resolver, host).await)
+        Self::from_lookup(ascii(host), addresses_of(resolver, host).await)
     }
 
-    fn of(host: String, found: Addresses) -> Self {
+    fn from_lookup(host: String, found: Addresses) -> Self {
         let missing = match found.missing {
             Some(why) => Some(format!("the DNS did not tell all addresses: {why}")),
             None if found.known.is_empty() => Some("it has no address in the DNS".to_owned()),
@@ -228,7 +228,7 @@ pub struct Dependents {
 }
 
 impl Dependents {
-    pub fn of(view: &dyn KvRead) -> Result<Self, KvError> {
+    pub fn read(view: &dyn KvRead) -> Result<Self, KvError> {
         let mut dependents = Self::default();
         for record in query::all_domains(view) {
             let record = record?;
@@ -316,10 +316,10 @@ mod tests {
             missing: None,
         };
         let nodes = vec![
-            NodeAddresses::of("mx1.ours.example".to_owned(), known),
-            NodeAddresses::of("mx2.ours.example".to_owned(), Addresses::default()),
+            NodeAddresses::from_lookup("mx1.ours.example".to_owned(), known),
+            NodeAddresses::from_lookup("mx2.ours.example".to_owned(), Addresses::default()),
         ];
-        let published = Published::of(nodes);
+        let published = Published::from_nodes(nodes);
         assert_eq!(published.addresses(), [address]);
         assert_eq!(published.records[0].text, "v=spf1 ip4:192.0.2.1 -all");
         let gaps = published.gaps();

@@ -7,7 +7,7 @@ use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::Timestamp;
 use holdfast_mail::checkup::Finding;
 
-use crate::domains::check::zone::{self, Advice, Found};
+use crate::domains::check::zone::{self, Advice, ZoneFindings};
 
 /// What people read instead of a verdict on their zone.
 pub const WHY: &str =
@@ -35,11 +35,11 @@ pub async fn advice(
 }
 
 /// What all nodes find about the domain. In a rehearsal of a restore, nothing is checked.
-pub async fn check(cluster: &Cluster, record: &DomainRecord) -> Result<Found, KvError> {
+pub async fn check(cluster: &Cluster, record: &DomainRecord) -> Result<ZoneFindings, KvError> {
     let note = |what: String| (Finding::warning(what, ""), vec![cluster.me().name.clone()]);
     if query::is_rehearsal(&cluster.view())? {
         let what = "nothing is checked: this cluster is a rehearsal of a restore".to_owned();
-        return Ok(Found {
+        return Ok(ZoneFindings {
             findings: [note(what)].into(),
             silent: Vec::new(),
         });

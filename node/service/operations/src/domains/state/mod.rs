@@ -100,7 +100,7 @@ impl<'a> States<'a> {
     }
 
     /// The state of a domain. A host below a domain, or an external domain, can only have problems of its queue.
-    pub fn of(&mut self, domain: &Domain) -> Result<DomainState, KvError> {
+    pub fn for_domain(&mut self, domain: &Domain) -> Result<DomainState, KvError> {
         let view = self.view;
         let policy = query::policy(view, domain)?;
         // A customer who fetches the mail need not be reachable.
@@ -119,7 +119,7 @@ impl<'a> States<'a> {
             {
                 state.add(None, Kind::NotAccepting(Obstacle::LargeUser));
             }
-            for bound in Allowance::of(view, domain)?.reached(&policy, self.now) {
+            for bound in Allowance::read(view, domain)?.reached(&policy, self.now) {
                 state.add(None, Kind::BoundReached(bound));
             }
             let mut zone = self.zone(domain)?;
@@ -451,7 +451,7 @@ impl<'a> States<'a> {
     fn mail_of_hosts(&mut self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
         let mut waiting = Vec::new();
         let mut expiring = None;
-        for host in self.hosts.of(self.view, domain)? {
+        for host in self.hosts.below(self.view, domain)? {
             expiring = expiring
                 .into_iter()
                 .chain(backlog::expiring(self.view, host, self.now)?)

@@ -67,9 +67,10 @@ fn is_about_sender(
         return Ok(false);
     };
     let doubts_sender =
-        about == Subject::Us(Demand::SenderPolicy) || Deferral::of(reply) == Deferral::Sender;
+        about == Subject::Us(Demand::SenderPolicy) || Deferral::classify(reply) == Deferral::Sender;
     Ok(envelope.proof() == Proof::Forged && doubts_sender
         || original_client::is_about_client(about, reply)
-            && OriginalClient::of(envelope).is_some_and(|it| original_client::may_be_named(&it))
+            && OriginalClient::from_envelope(envelope)
+                .is_some_and(|it| original_client::may_be_named(&it))
             && query::route(view, domain)?.client_info != ClientInfo::None)
 }

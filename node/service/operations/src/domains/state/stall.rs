@@ -41,7 +41,7 @@ pub(super) fn evidence(
         if now.since(row.message.at()) < STALLED_AFTER {
             continue;
         }
-        let deferral = Deferral::of(&row.last_reply);
+        let deferral = Deferral::classify(&row.last_reply);
         let is_enough = if row.attempts == 0 {
             // Untried mail proves a stall, unless it waits behind deferred mail for the same mailbox.
             let mailbox = case(Deferral::BusyMailbox, &row, &envelope, &history);
@@ -76,7 +76,7 @@ pub(crate) fn is_outage(
     let (mut mailboxes, mut senders) = (BTreeSet::new(), BTreeSet::new());
     for speaker in speakers::oldest(view, domain, ROWS_MAX) {
         let Speaker { row, envelope } = speaker?;
-        let deferral = Deferral::of(&row.last_reply);
+        let deferral = Deferral::classify(&row.last_reply);
         if now.since(row.message.at()) < STALLED_AFTER
             || deferral == Deferral::BusyMailbox
             || envelope.proof() == Proof::Forged && !mutant("deferred-spam-is-an-outage")

@@ -23,7 +23,7 @@ pub(crate) fn state_of(ledger: &TestState, name: &str) -> DomainState {
 
 fn state_with(ledger: &TestState, name: &str, service: &Service) -> DomainState {
     States::new(&ledger.kv, service, ledger.now)
-        .of(&domain(name))
+        .for_domain(&domain(name))
         .unwrap()
 }
 
@@ -426,7 +426,7 @@ fn the_cost_of_a_state_does_not_grow_with_the_queue() {
         (0..messages).for_each(|_| ledger.accept(NAME));
         let view = Counting::new(&ledger.kv);
         States::new(&view, &Service::default(), ledger.now)
-            .of(&domain(NAME))
+            .for_domain(&domain(NAME))
             .unwrap();
         view.rows.get()
     };

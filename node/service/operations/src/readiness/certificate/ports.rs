@@ -23,7 +23,7 @@ use crate::readiness::{Finding, Node, Subject};
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const VISIT_TIME_MAX: Duration = Duration::from_secs(15);
-const ANSWER_OCTETS_MAX: usize = 256 << 10;
+const ANSWER_BYTES_MAX: usize = 256 << 10;
 
 /// Every portal serves this style sheet, and another web site hardly does.
 const PORTAL_PATH: &str = "/brand.css";
@@ -203,7 +203,7 @@ async fn visit_all(cluster: &Cluster, url: &str) -> Vec<Visit> {
     let untried = |why: String| vec![("all addresses".to_owned(), Err(Miss::NotTried(why)))];
     // A text that is no URL becomes a path, which has no origin.
     let url: Uri = url.parse().unwrap_or_default();
-    let origin = match UrlOrigin::of(&url) {
+    let origin = match UrlOrigin::from_url(&url) {
         Ok(origin) => origin,
         Err(why) => return untried(why.to_string()),
     };
@@ -256,7 +256,7 @@ async fn visit(
         let stream = secured.map_err(|why| Miss::Tls(why.to_string()))?;
         http_client::exchange(stream, request, 0).await
     } else {
-        http_client::exchange(stream, request, ANSWER_OCTETS_MAX).await
+        http_client::exchange(stream, request, ANSWER_BYTES_MAX).await
     };
     let answer = answer.map_err(|why| Miss::Closed(why.to_string()))?;
     // An authority follows redirects (RFC 8555 section 8.3), perhaps to a node.

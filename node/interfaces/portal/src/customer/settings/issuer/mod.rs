@@ -188,7 +188,7 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
     let chosen = query::issuer(&view, domain)?;
     let is_linked = |issuer: &Issuer| account.links.iter().any(|link| link.issuer == issuer.id);
     Ok(Page {
-        frame: Frame::of(who, domain.as_str(), PATH),
+        frame: Frame::new(who, domain.as_str(), PATH),
         is_renewed: false,
         is_linked: chosen.as_ref().is_some_and(is_linked),
         chosen: chosen.map(IssuerView::from),
@@ -206,7 +206,7 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
 
 fn question(who: &SignedIn, domain: &Domain, issuer: IssuerView) -> Question {
     Question {
-        frame: Frame::of(who, domain.as_str(), PATH),
+        frame: Frame::new(who, domain.as_str(), PATH),
         title: "Turn off single sign-on?".to_owned(),
         sentences: vec![
             format!("All people who have signed in through {} are signed out. That includes you, if you did.", issuer.url).into(),

@@ -45,7 +45,7 @@ pub(crate) async fn tested(
         .await?;
     let inbox = inbox(portal, domain, issuer, &identity)?;
     render(&Page {
-        frame: Frame::of(who, domain.as_str(), PATH),
+        frame: Frame::new(who, domain.as_str(), PATH),
         has_worked: identity.mailbox(domain).is_ok(),
         is_first_test: !issuer.is_tested,
         opens_inbox: inbox.is_ok(),
@@ -72,7 +72,7 @@ pub(super) fn failed(
         (failure.to_string(), failure.detail())
     };
     render(&Page {
-        frame: Frame::of(who, domain.as_str(), PATH),
+        frame: Frame::new(who, domain.as_str(), PATH),
         has_worked: false,
         is_first_test: false,
         opens_inbox: false,

@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use super::queries::open_reset_links;
 use super::{CONFIRM_TIME, PROPOSALS_MAX};
-use crate::customers::account::apply::{TEXT_OCTETS_MAX, is_password, store_password};
+use crate::customers::account::apply::{TEXT_BYTES_MAX, is_password, store_password};
 use crate::wire::field::Field;
 use crate::{Kv, KvError, Refusal, Reply, Tx, query, refuse, row, tables};
 
@@ -23,7 +23,7 @@ pub(crate) fn propose_address(
         return refuse(Refusal::NoReset);
     }
     let parsed = Address::from_stored(address).ok();
-    let Some(parsed) = parsed.filter(|_| address.len() <= TEXT_OCTETS_MAX) else {
+    let Some(parsed) = parsed.filter(|_| address.len() <= TEXT_BYTES_MAX) else {
         return refuse(Refusal::Malformed);
     };
     if !query::is_outside(tx.kv, &account, &parsed)? {

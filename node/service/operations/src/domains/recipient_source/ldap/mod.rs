@@ -24,7 +24,7 @@ use tokio::time::timeout;
 
 use super::budget::{ANSWER_TIME_MAX, Budget};
 use super::{
-    ENTRIES_MAX, Wanted, check_ip_literal, check_length, ended_before_answer, identity, trust,
+    ENTRIES_MAX, FetchKind, check_ip_literal, check_length, ended_before_answer, identity, trust,
 };
 use request::Search;
 
@@ -34,10 +34,10 @@ const TIMED_OUT: &str = "the directory does not answer in time";
 const GREETING_TIME_MAX: Duration = Duration::from_secs(12);
 
 /// LDAP messages are passed to a decoder in batches of about this size.
-const BATCH_OCTETS: usize = 256 << 10;
+const BATCH_BYTES: usize = 256 << 10;
 
 pub(super) fn check(source: &Source) -> Result<(), String> {
-    let search = Search::of(&source.url, Wanted::Recipients)?;
+    let search = Search::from_url(&source.url, FetchKind::Recipients)?;
     let needs_tls = !source.key.is_empty()
         || !source.authority.is_empty()
         || !source.client_certificate.is_empty();
@@ -65,7 +65,7 @@ pub(super) async fn fetch(
     scope: Scope<'_>,
     source: &Source,
     domain: &Domain,
-    wanted: Wanted,
+    wanted: FetchKind,
     budget: &mut Budget,
 ) -> Result<List, String> {
     let mut list = List::default();
@@ -84,12 +84,12 @@ async fn search_host(
     scope: Scope<'_>,
     source: &Source,
     domain: &Domain,
-    wanted: Wanted,
+    wanted: FetchKind,
     budget: &mut Budget,
     list: &mut List,
 ) -> Result<(), String> {
-    let search = Search::of(&source.url, wanted)?;
-    let addresses = Addresses::of(resolver, scope, &search.host, search.port).await;
+    let search = Search::from_url(&source.url, wanted)?;
+    let addresses = Addresses::resolve(resolver, scope, &search.host, search.port).await;
     let mut addresses = addresses.map_err(|error| error.to_string())?;
     let mut first_error = None;
     loop {
@@ -121,7 +121,7 @@ async fn bind(
         return Ok(Box::new(BufReader::new(stream)));
     }
     if !search.is_ldaps {
-        // The stream has no buffer yet, so no octets from before the handshake can be read after it.
+        // The stream has no buffer yet, so no bytes from before the handshake can be read after it.
         ask(&mut stream, request::start_tls(1), domain, "StartTLS").await?;
     }
     let identity = identity(source)?;
@@ -236,13 +236,13 @@ async fn names(
     for _ in 0..ENTRIES_MAX {
         tokio::task::consume_budget().await;
         let goes_on = timeout(ANSWER_TIME_MAX, read_message(&mut stream, &mut batch)).await;
-        if goes_on.map_err(|_| TIMED_OUT)?? && batch.len() < BATCH_OCTETS {
+        if goes_on.map_err(|_| TIMED_OUT)?? && batch.len() < BATCH_BYTES {
             continue;
         }
         let messages = std::mem::take(&mut batch);
         let part = match search.wanted {
-            Wanted::Recipients => decode(&messages, domain, "the search").await?,
-            Wanted::People => decode_people(&messages, domain, list).await?,
+            FetchKind::Recipients => decode(&messages, domain, "the search").await?,
+            FetchKind::People => decode_people(&messages, domain, list).await?,
         };
         budget.reserve_people(&list.entries).await?;
         list.names.extend(part.names);
@@ -277,11 +277,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_long_message_is_refused_before_it_is_read() {
-        let read = async |mut octets: &[u8]| {
-            read_message(&mut octets, &mut Vec::new())
-                .await
-                .unwrap_err()
-        };
+        let read =
+            async |mut bytes: &[u8]| read_message(&mut bytes, &mut Vec::new()).await.unwrap_err();
         assert!(
             read(&[0x30, 0x84, 0x7f, 0, 0, 0])
                 .await

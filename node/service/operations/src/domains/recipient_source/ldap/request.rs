@@ -7,7 +7,7 @@ use ldap3::asn1::{
 };
 use url::Url;
 
-use crate::domains::recipient_source::Wanted;
+use crate::domains::recipient_source::FetchKind;
 
 const START_TLS: &[u8] = b"1.3.6.1.4.1.1466.20037";
 
@@ -39,7 +39,7 @@ const OF_PEOPLE: &str = "entryUUID objectGUID nsUniqueId displayName cn zimbraMa
     userAccountControl nsAccountLock pwdAccountLockedTime loginDisabled accountStatus zimbraAccountStatus suspended";
 
 pub(super) struct Search {
-    pub(super) wanted: Wanted,
+    pub(super) wanted: FetchKind,
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) is_ldaps: bool,
@@ -47,7 +47,7 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub(super) fn of(url: &str, wanted: Wanted) -> Result<Self, String> {
+    pub(super) fn from_url(url: &str, wanted: FetchKind) -> Result<Self, String> {
         let wrong = || {
             "the source is not a URL such as ldaps://dc1.example.org/dc=example,dc=org".to_owned()
         };
@@ -80,9 +80,9 @@ impl Search {
         };
         let further = OF_PEOPLE
             .split(' ')
-            .filter(|name| wanted == Wanted::People && !attributes.contains(name));
+            .filter(|name| wanted == FetchKind::People && !attributes.contains(name));
         let operation = vec![
-            octets(asked.base.as_bytes()),
+            bytes(asked.base.as_bytes()),
             enumerated(asked.scope as i64),
             // derefAliases: never. sizeLimit and timeLimit: none. typesOnly: false.
             enumerated(0),
@@ -99,7 +99,7 @@ impl Search {
                     .iter()
                     .copied()
                     .chain(further)
-                    .map(|name| octets(name.as_bytes()))
+                    .map(|name| bytes(name.as_bytes()))
                     .collect(),
             ),
         ];
@@ -114,8 +114,8 @@ impl Search {
 
     /// Asks for the page after the one with this cookie. A server that has no pages sends all entries.
     pub(super) fn page(&self, id: i64, cookie: &[u8]) -> Vec<u8> {
-        let value = encoded(sequence(vec![integer(PAGE), octets(cookie)]));
-        let control = sequence(vec![octets(PAGED_RESULTS), octets(&value)]);
+        let value = encoded(sequence(vec![integer(PAGE), bytes(cookie)]));
+        let control = sequence(vec![bytes(PAGED_RESULTS), bytes(&value)]);
         let controls = tag(TagClass::Context, 0, PL::C(vec![control]));
         encoded(sequence(vec![
             integer(id),
@@ -136,7 +136,7 @@ pub(super) fn start_tls(id: i64) -> Vec<u8> {
 /// Without a name, the session is anonymous.
 pub(super) fn bind(id: i64, name: &str, password: &str) -> Vec<u8> {
     let password = tag(TagClass::Context, 0, PL::P(password.into()));
-    message(id, 0, vec![integer(3), octets(name.as_bytes()), password])
+    message(id, 0, vec![integer(3), bytes(name.as_bytes()), password])
 }
 
 fn message(id: i64, operation: u64, fields: Vec<StructureTag>) -> Vec<u8> {
@@ -154,7 +154,7 @@ fn sequence(parts: Vec<StructureTag>) -> StructureTag {
     tag(TagClass::Universal, Types::Sequence as u64, PL::C(parts))
 }
 
-fn octets(value: &[u8]) -> StructureTag {
+fn bytes(value: &[u8]) -> StructureTag {
     tag(
         TagClass::Universal,
         Types::OctetString as u64,
