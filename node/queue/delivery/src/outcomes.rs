@@ -1,7 +1,7 @@
 //! Writes the fates of messages to the history, the counters and the log.
 //!
-//! The ledger announces each finished message as `Effect::Ended`. Every node notes it, so any node can answer a trace.
-//! Only the leader counts it, so a sum over all nodes has each message once.
+//! The ledger announces undelivered mail and changed fates as `Effect::Ended`. Every node notes it, so any node can
+//! answer a trace. Only the leader counts it, so a sum over all nodes has each message once.
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::observe::activity::Bounced;

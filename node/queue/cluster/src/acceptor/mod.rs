@@ -2,9 +2,9 @@
 //!
 //! 1. [`Acceptor::begin`] makes the id. The content goes to this disk and to the other members while it arrives.
 //! 2. [`Draft::finish`] flushes the body. The [`Message`] may be passed through to its primary now, or be dropped.
-//! 3. [`Message::commit`] proposes it. If the outcome is unknown, `Cancel` is committed first: whichever of the two is
-//!    first in the log wins, so a refused message is never delivered. If `Cancel` fails too, the sender must get no
-//!    answer.
+//! 3. [`Message::commit`] proposes it. If the outcome is unknown, `Cancel` is committed before the sender is answered.
+//!    The earlier of the two in the log wins, so a rejected message is never delivered. If `Cancel` fails too, the
+//!    sender must get no answer.
 //! 4. The caller answers the sender, and says with the [`Receipt`] whether the sender heard it.
 //!
 //! A sender without an answer sends its message again, to any node, and then gets the answer to the first one. Only a

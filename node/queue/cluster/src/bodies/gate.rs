@@ -29,7 +29,8 @@ fn needed(proposal: &Proposal) -> impl Iterator<Item = &BodyRef> {
     proposal.batch.commands.iter().filter_map(Command::body)
 }
 
-/// The bodies that an entry needs, each with the entry's index.
+/// The bodies that an entry needs, each with the entry's index. A node that has applied this index, and has no
+/// envelope, knows that the message is completed.
 pub(super) fn needed_by(entry: &Entry) -> impl Iterator<Item = (BodyRef, u64)> {
     let proposal = match &entry.payload {
         EntryPayload::Normal(proposal) => Some(proposal),
@@ -66,7 +67,7 @@ impl Closed {
 }
 
 /// Waits until every body that `entries` need is durable on this node. `sender` is asked first, because it passed
-/// the same gate and so has the bodies.
+/// the same gate: it has each body that is still needed.
 pub(crate) async fn before_append(
     bodies: &Bodies,
     entries: &[Entry],

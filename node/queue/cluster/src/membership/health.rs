@@ -1,8 +1,8 @@
 //! Judges whether a node is healthy: it answers, has just passed its self-test (`acceptor/self_test.rs`), is current with
 //! the log, has disk space, and its links to the other healthy nodes work. No other code decides this.
 //!
-//! Only a node with all five is a *spare*: the cluster counts on it when another node fails, stops or leaves. A node
-//! that is current delivers, and its copies count, even without disk space. All disks run low together, and only
+//! A *spare* has all five, and is not leaving: the cluster counts on it when another node fails, stops or leaves. A
+//! node that is current delivers, and its copies count, even without disk space. All disks run low together, and only
 //! delivery frees them.
 //!
 //! Time says whether a node is current (`status/lag.rs`). A count of entries cannot: a full disk stops the log a few
@@ -67,7 +67,8 @@ impl Unfit {
 pub struct Fitness {
     /// Why the node is not a spare. A cause comes before its consequences.
     faults: Vec<Unfit>,
-    /// The node's link with the leader is bad. With another leader the node may be a spare.
+    /// The node's link with the leader is bad, so it is not current. That alone is no fault: with another leader, the
+    /// node may be a spare.
     is_cut_off: bool,
 }
 

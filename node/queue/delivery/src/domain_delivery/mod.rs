@@ -41,10 +41,11 @@ const LOCATE_AGAIN: Duration = Duration::from_secs(60);
 pub(super) enum Finish {
     /// No mail is left, or the delivery was told to stop.
     Done,
-    /// The lease goes to the node `to`, because the server accepts nothing from this node. `flushes` is
-    /// [`DeliveryState::flushes`] at that decision; a later flush must be repeated for the next node.
+    /// The lease goes to the node `to`, because the server accepts nothing from this node. A *flush* is a request
+    /// to try all mail now. `flushes` counts them up to that decision; a later one must be repeated for the next node.
     HandOver { to: NodeId, flushes: u64 },
     /// Another domain needs the delivery slot. No mail is due before `until`, while `work_mark` stays at `mark`.
+    /// That mark changes when mail may have become due.
     Idle { until: Instant, mark: u64 },
     /// An external server was not reached. It is tried again much later.
     Backoff,
@@ -145,8 +146,7 @@ impl Drop for NextTry {
     }
 }
 
-/// Returns when no mail is left, when `stop` is cancelled and the messages under way are finished, or when the lease is
-/// lost. In each case the outcomes of all messages are recorded before, as far as possible.
+/// Delivers until one of the reasons in [`Finish`]. The outcomes of all messages are recorded before, as far as possible.
 pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> Finish {
     // The limit of unrecorded messages bounds this channel.
     let (reports, incoming) = mpsc::unbounded_channel();
@@ -243,6 +243,7 @@ impl DomainDelivery {
                     .as_ref()
                     .is_some_and(SlotRequester::is_waiting);
             if self.connections() == 0 && !is_waiting || state.is_all_sent() {
+                // Lets the next domain start (`scheduler/starts.rs`).
                 state.started.cancel();
             }
             if self.is_finished() {
@@ -283,6 +284,7 @@ impl DomainDelivery {
                 }
                 () = state.wake.notified() => {}
                 _ = state.lease.live(), if has_lapsed && !state.lease.is_lost() => {}
+                // Only in a sandbox, when a test asks for a pass.
                 () = ticker.asked(is_busy) => self.probe_now(),
                 () = stop.cancelled(), if !stopping => {}
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
@@ -386,6 +388,7 @@ impl DomainDelivery {
     }
 
     fn start_connection(&mut self, session: Option<Session>) -> Result<(), Wait> {
+        // An ATRN connection has no host, and needs no slot.
         let is_reversed = session
             .as_ref()
             .is_some_and(|it| it.connection.host().is_empty());

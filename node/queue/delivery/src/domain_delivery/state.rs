@@ -383,7 +383,7 @@ impl DeliveryState {
             envelope.map(|envelope| RecipientKeys::for_recipients(&envelope, &entry.pending));
         let clock = self.cluster().time();
         // The next node could not try a message in doubt yet, so two such messages would move the lease back and forth.
-        if entry.round.failed.contains(&self.me()) && !entry.round.is_in_doubt() {
+        if entry.round.failed.contains(&self.me()) && !entry.round.may_have_arrived() {
             self.wait_for_others(&entry);
         }
         let is_my_turn = entry.round.waits_for(self.me());

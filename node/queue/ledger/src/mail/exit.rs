@@ -1,7 +1,8 @@
 //! The one exit: every recipient of an accepted message ends here, and gets its [`Fate`].
 //!
-//! The entry that ends a recipient also has all that follows: the pending notification, the row of finished mail, the
-//! counts, and the effect. Lists, usage, metrics and events read these, and so agree.
+//! The entry that ends a recipient also has all that follows: the counts and, where they are due, the pending
+//! notification and the row of finished mail. Lists, usage, metrics and events read these, and so agree.
+//! `Effect::Ended` announces only undelivered recipients and changed fates.
 //!
 //! Below level 6 there are no rows of finished mail and no counts of fates.
 

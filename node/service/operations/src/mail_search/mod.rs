@@ -174,7 +174,7 @@ impl Search {
         Ok(row.filter(|row| self.filter.fits(row) && self.has_words(row)))
     }
 
-    /// A row whose summary is not read yet has all words.
+    /// A row whose summary is not read yet matches any words.
     fn has_words(&self, row: &MailRow) -> bool {
         self.words.is_empty() || self.words.are_in(&row.text())
     }

@@ -24,7 +24,8 @@ enum Reader {
     Operator,
     Account {
         domain: Domain,
-        /// Blind copies are hidden in the mail that these domains have sent. `None`: the account may read.
+        /// Blind copies are hidden in the mail that these domains have sent. `None`: the account may read, or could
+        /// turn reading on itself.
         own_senders: Option<Vec<Domain>>,
     },
     Inbox {
@@ -157,7 +158,7 @@ fn hide_blind_copies(
     Ok(())
 }
 
-/// The row's recipients that are not known to be in To or Cc. Empty: none of `senders` has sent the message.
+/// The row's recipients that are not known to be in To or Cc. Also empty if none of `senders` has sent it.
 fn blind_copies(view: &dyn KvRead, senders: &[Domain], row: &MailRow) -> Result<Vec<u32>, KvError> {
     let from = Address::from_stored(&row.sender).ok();
     let from = from

@@ -58,7 +58,7 @@ impl Judge for Judges {
             refusals.all(|outcome| self.refusals.would_count(books, &before(outcome)));
         Ok(match self.rounds.as_mut().filter(|_| !open.is_empty()) {
             Some(rounds) => rounds.attempt(books, rows, &open, would_count),
-            None => Ruling::now(Standing::Counts),
+            None => Ruling::now(Standing::NeedsNoRound),
         })
     }
 

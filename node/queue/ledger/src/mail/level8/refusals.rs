@@ -176,12 +176,12 @@ impl RefusalJudge {
         let counts = counts(self.probation, &self.health, &now, at);
         let retry_at = match standing {
             // Below level 6 no finished mail is kept. So mail whose sender is not notified stays until it expires.
-            Standing::Counts
+            Standing::NeedsNoRound
                 if counts && !books.has_fates() && silence == Some(Silence::Forged) =>
             {
                 None
             }
-            Standing::Counts if counts => {
+            Standing::NeedsNoRound if counts => {
                 if self.is_long_streak() {
                     books.policy.keep_finished = books.policy.keep_finished.max(LONG_STREAK_KEPT);
                 }

@@ -94,7 +94,7 @@ impl RoundJudge {
             .find(|outcome| outcome.verdict == Verdict::Spared);
         let mut ruling = if self.on_duty.is_empty() {
             round.failed.clear();
-            Ruling::now(Standing::Counts)
+            Ruling::now(Standing::NeedsNoRound)
         } else if let Some(spared) = spared {
             let was_kept = outcomes
                 .iter()
@@ -166,7 +166,7 @@ impl RoundJudge {
             }
             round.failed.clear();
             round.notes.tried_by = 0;
-            return Ruling::now(Standing::Counts);
+            return Ruling::now(Standing::NeedsNoRound);
         };
         if round.notes.tried_by != self.node.0 {
             round.notes.tried_by = self.node.0;
@@ -185,7 +185,7 @@ impl RoundJudge {
             Verdict::Blocked => Failure::Blocked,
             Verdict::Deferred if !self.is_stuck(round) => {
                 round.notes.is_mixed |= round.failure() != Failure::Temporary;
-                return Ruling::now(Standing::Counts);
+                return Ruling::now(Standing::NeedsNoRound);
             }
             Verdict::Stalled => {
                 self.server.stalled(self.node, self.now);
@@ -194,7 +194,7 @@ impl RoundJudge {
             _ => Failure::Temporary,
         };
         self.failed(round, failure);
-        Ruling::now(Standing::Counts)
+        Ruling::now(Standing::NeedsNoRound)
     }
 
     /// Whether a deferral is a failure of the node: greylisting would be over, and no other mail gets through either.
@@ -213,10 +213,10 @@ impl RoundJudge {
         if !round.is_open() {
             let had_round =
                 !is_more_severe && self.now.since(Timestamp(round.notes.ended_ms)) < RESULT_KEPT;
-            if round.is_last() || had_round && !round.is_in_doubt() {
+            if round.is_last() || had_round && !round.may_have_arrived() {
                 let counts = was_welcome && !round.notes.answers_differ;
                 return Ruling::now(if counts {
-                    Standing::Counts
+                    Standing::NeedsNoRound
                 } else {
                     Standing::AwaitsRound
                 });
@@ -253,7 +253,7 @@ impl RoundJudge {
             // same words, so the message must be refused at two separate times.
             round.failed.clear();
             return Ruling::now(if was_kept {
-                Standing::Counts
+                Standing::NeedsNoRound
             } else {
                 Standing::AwaitsRound
             });
@@ -271,7 +271,7 @@ impl RoundJudge {
         let next = round.next(&self.on_duty, self.now);
         let is_complete = next.untried.is_empty();
         let is_refusal = round.failure() == Failure::Refused;
-        let is_common = self.is_common(round.notes.likeness) && !round.is_in_doubt();
+        let is_common = self.is_common(round.notes.likeness) && !round.may_have_arrived();
         // The same reply can mean an unknown mailbox for one node, and a block for another.
         let welcome = self.server.last_accepted(self.now);
         let lacks_welcome_node = is_refusal && welcome.is_some() && !round.notes.has_welcome_node;
@@ -281,7 +281,8 @@ impl RoundJudge {
         if !(is_complete || is_known || has_timed_out) {
             return Ruling::stays_queued(is_refusal.then(|| round.since.plus(TURN_TIME)));
         }
-        let is_alike = !(round.notes.is_mixed || round.notes.answers_differ || round.is_in_doubt());
+        let is_alike =
+            !(round.notes.is_mixed || round.notes.answers_differ || round.may_have_arrived());
         if is_alike && round.failed.len() > 1 && !is_common && !self.is_external {
             self.server
                 .add_common(round.notes.likeness, is_complete, self.now);
@@ -295,7 +296,7 @@ impl RoundJudge {
         }
         round.failed.clear();
         Ruling::now(if counts {
-            Standing::Counts
+            Standing::NeedsNoRound
         } else {
             Standing::AwaitsRound
         })

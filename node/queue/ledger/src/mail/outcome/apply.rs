@@ -118,7 +118,7 @@ fn settle(
         }
         is_answered = true;
         let standing = match outcome.verdict {
-            Verdict::RefusedForAll => Some(Standing::Counts),
+            Verdict::RefusedForAll => Some(Standing::NeedsNoRound),
             _ => ruling.refusals,
         };
         let recorded = || Some(answer(&rows.queued, recipient)).filter(|it| it.awaits_round);

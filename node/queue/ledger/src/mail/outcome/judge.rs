@@ -12,7 +12,8 @@ use crate::{Kv, KvError, Outcome, Tx, Verdict};
 /// Whether a refusal is known to be about the mail, and not about the node that got it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    Counts,
+    /// No round holds a refusal up. The probation alone decides.
+    NeedsNoRound,
     /// The mail is kept, and tried again.
     AwaitsRound,
 }
@@ -91,7 +92,7 @@ impl Judge for Judges {
         let mut open = outcomes.to_vec();
         open.retain(|outcome| rows.queued.recipients.contains(&outcome.recipient));
         if open.is_empty() {
-            return Ok(Ruling::now(Standing::Counts));
+            return Ok(Ruling::now(Standing::NeedsNoRound));
         }
         self.refusals.learn(rows, &open);
         self.refusals.note_first_refusals(rows, &open);

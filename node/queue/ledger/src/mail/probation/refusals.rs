@@ -150,7 +150,7 @@ impl RefusalJudge {
         let now = self.now;
         self.health.refused = self.health.refused.saturating_add(1);
         let case = self.case(rows, &answer, verdict);
-        if case.phase(now) == Phase::Counts && standing == Standing::Counts {
+        if case.phase(now) == Phase::Counts && standing == Standing::NeedsNoRound {
             let how = How::Failed {
                 cause: Cause::Refused,
                 reason: proto::DsnReason::Refused,

@@ -46,6 +46,8 @@ pub(crate) struct Case {
     pub(crate) first_refused_at: Timestamp,
     /// The end of the primary's last outage or pause, or its last change.
     pub(crate) returned_at: Timestamp,
+    /// The primary's refusals are not trusted now: it refuses mail of a kind that it used to accept, or it has accepted
+    /// nothing from the outage in which this message waited.
     pub(crate) is_in_doubt: bool,
     /// The first and the last try are made by every node. So there are fewer tries in between.
     pub(crate) needs_rounds: bool,
@@ -58,9 +60,8 @@ pub(crate) enum Phase {
     /// The mail is tried until it expires.
     InDoubt,
     /// A refusal counts from this time on.
-    Kept {
-        until: Timestamp,
-    },
+    Kept { until: Timestamp },
+    /// A refusal now ends the recipient, if its round agrees. `exit.rs` decides whether the sender gets a bounce.
     Counts,
 }
 

@@ -1,5 +1,7 @@
 //! Begins, continues and ends the rounds of messages ([`crate::mail::round`]). A message stays queued during its round,
 //! also if it was refused.
+//!
+//! A round ends no mail. It only says whether the probation (`probation/rule.rs`) may end a refused recipient.
 
 use std::time::Duration;
 
@@ -81,18 +83,20 @@ impl RoundJudge {
         }
         let mut ruling = if self.on_duty.is_empty() {
             round.failed.clear();
-            Ruling::now(Standing::Counts)
+            Ruling::now(Standing::NeedsNoRound)
         } else {
             let has_no_probation =
                 books.policy.probation == Probation::For(Duration::ZERO) && !self.is_external;
-            let is_refused =
+            let refusal_needs_round =
                 !has_no_probation && outcomes.iter().any(|it| it.verdict.may_be_about_node());
-            let needed_since = if is_refused && would_end && !mutant("one-round-is-enough") {
+            // A refusal that would end the mail needs a new round. Otherwise a recent one is enough.
+            let needed_since = if refusal_needs_round && would_end && !mutant("one-round-is-enough")
+            {
                 now
             } else {
                 restarted.max(now.minus(RESULT_KEPT))
             };
-            self.not_delivered(&mut round, is_refused, has, needed_since)
+            self.not_delivered(&mut round, refusal_needs_round, has, needed_since)
         };
         if self.is_external && ruling.refusals == Some(Standing::AwaitsRound) {
             let attempts = rows.queued.attempts.saturating_add(1);
@@ -123,14 +127,15 @@ impl RoundJudge {
     fn not_delivered(
         &mut self,
         round: &mut Round,
-        is_refused: bool,
+        refusal_needs_round: bool,
         has: impl Fn(Verdict) -> bool,
         needed_since: Timestamp,
     ) -> Ruling {
         round.notes.is_in_doubt = has(Verdict::InDoubt);
-        let failure = if is_refused {
+        let failure = if refusal_needs_round {
             Failure::Refused
         } else if has(Verdict::Blocked) {
+            // An answer about this node, also a 5xx. It is no refusal, so the mail stays queued.
             Failure::Blocked
         } else if has(Verdict::Stalled) || has(Verdict::InDoubt) || has(Verdict::Deferred) {
             Failure::Temporary
@@ -141,7 +146,7 @@ impl RoundJudge {
             }
             round.failed.clear();
             round.notes.tried_by = 0;
-            return Ruling::now(Standing::Counts);
+            return Ruling::now(Standing::NeedsNoRound);
         };
         if round.notes.tried_by != self.node.0 {
             round.notes.tried_by = self.node.0;
@@ -160,32 +165,34 @@ impl RoundJudge {
         if let Some(first) = first.filter(|_| matches!(phase, Phase::Agreed | Phase::Undecided)) {
             self.server.prefer(first, self.now);
         }
-        let is_refusal = round.failure() == Failure::Refused;
-        let keeps_refusals = is_refusal && failure == Failure::Blocked;
+        let is_round_of_refusals = round.failure() == Failure::Refused;
+        let keeps_refusals = is_round_of_refusals && failure == Failure::Blocked;
         match phase {
-            Phase::WaitsForNode if is_refused || keeps_refusals => Ruling {
+            Phase::WaitsForNode if refusal_needs_round || keeps_refusals => Ruling {
                 keeps_refusals,
                 ..Ruling::stays_queued(Some(round.since.plus(TURN_TIME)))
             },
-            Phase::NotNeeded | Phase::Undecided if is_refused => Ruling::now(Standing::AwaitsRound),
+            Phase::NotNeeded | Phase::Undecided if refusal_needs_round => {
+                Ruling::now(Standing::AwaitsRound)
+            }
             Phase::Agreed => Ruling {
                 keeps_refusals,
-                ..Ruling::now(Standing::Counts)
+                ..Ruling::now(Standing::NeedsNoRound)
             },
-            _ => Ruling::now(Standing::Counts),
+            _ => Ruling::now(Standing::NeedsNoRound),
         }
     }
 
     /// The node may get through after greylisting. So its turn goes on, and a round of refusals does not pass it over.
     fn deferred(&self, round: &mut Round) -> Ruling {
         if round.failure() != Failure::Refused || !round.is_open() {
-            return Ruling::now(Standing::Counts);
+            return Ruling::now(Standing::NeedsNoRound);
         }
         round.failed.retain(|node| *node != self.node);
         round.since = self.now;
         Ruling {
             retry_at: round.is_open().then(|| self.now.plus(TURN_TIME)),
-            ..Ruling::now(Standing::Counts)
+            ..Ruling::now(Standing::NeedsNoRound)
         }
     }
 
@@ -237,10 +244,11 @@ pub(crate) fn before_expiry(
         return Ok(false);
     }
     let is_down = query::reach(tx.kv, &books.owner)?.is_some_and(|reach| reach.down.is_some());
+    // From `level::TIMED_REFUSALS` on, no node is welcome.
     let needs_no_round = !round.is_open() && level8::is_welcome(tx.kv, books, tried_by)?;
     let nodes = nodes_of_a_round(tx.kv, books)?.len();
     // Each attempt with an unknown result is made by another node, so by now all nodes have tried.
-    let all_were_in_doubt = round.is_in_doubt() && rows.queued.doubts as usize >= nodes;
+    let all_were_in_doubt = round.may_have_arrived() && rows.queued.doubts as usize >= nodes;
     if nodes == 0 || is_down || needs_no_round || all_were_in_doubt {
         return Ok(false);
     }
@@ -257,7 +265,7 @@ pub(crate) fn before_expiry(
     });
     round.failed.push(tried_by);
     round.notes.is_last = true;
-    if round.is_in_doubt() {
+    if round.may_have_arrived() {
         round.since = now.max(Timestamp(rows.queued.retry_at_ms));
     } else {
         round.since = now;

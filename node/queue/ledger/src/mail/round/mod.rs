@@ -86,12 +86,12 @@ impl Round {
     /// Whether this node tries the message at once, whatever its time of retry is.
     #[must_use]
     pub fn waits_for(&self, node: NodeId) -> bool {
-        self.is_open() && !self.failed.contains(&node) && !self.is_in_doubt()
+        self.is_open() && !self.failed.contains(&node) && !self.may_have_arrived()
     }
 
     /// The server may have the message, so its retry time applies to all nodes.
     #[must_use]
-    pub fn is_in_doubt(&self) -> bool {
+    pub fn may_have_arrived(&self) -> bool {
         self.notes.is_in_doubt
     }
 
@@ -126,7 +126,7 @@ impl Round {
         // A more severe failure restarts the round: nodes that were only deferred or cut off might get through.
         let is_more_severe = failure > self.failure();
         let had_round =
-            self.notes.ended_ms > needed_since.0 && !is_more_severe && !self.is_in_doubt();
+            self.notes.ended_ms > needed_since.0 && !is_more_severe && !self.may_have_arrived();
         if !self.is_open() && (had_round || self.is_last()) {
             return Phase::NotNeeded;
         }
