@@ -116,13 +116,11 @@ impl State {
         Self::Discarded,
     ];
 
-    #[must_use]
     pub fn is_open(self) -> bool {
         Self::OPEN.contains(&self)
     }
 
     /// The word in JSON, addresses and labels.
-    #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Queued => "queued",
@@ -139,12 +137,10 @@ impl State {
 
 impl Row {
     /// No node that answers has a good copy, so the cluster has put the message on hold.
-    #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.last_reply.starts_with("damaged:")
     }
 
-    #[must_use]
     pub fn fate_of(&self, to: &str) -> Option<&Fate> {
         self.fates.iter().find(|fate| fate.to == to)
     }
@@ -166,7 +162,6 @@ pub enum Sender {
 }
 
 impl Sender {
-    #[must_use]
     pub fn from_envelope(reverse_path: &str) -> Self {
         let all = [Self::Null, Self::Shaky, Self::Unknown, Self::Forged];
         let domain = crate::history::domain_of(reverse_path);
@@ -174,7 +169,6 @@ impl Sender {
         found.unwrap_or(Self::Proven)
     }
 
-    #[must_use]
     pub fn domain(self) -> &'static str {
         match self {
             Self::Null => "",

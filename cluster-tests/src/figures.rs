@@ -34,7 +34,6 @@ pub struct Figures {
 }
 
 impl Figures {
-    #[must_use]
     pub fn from_history(seed: u64, history: &History, report: &Report) -> Self {
         let mut figures = Self {
             seed,
@@ -73,7 +72,6 @@ impl Figures {
     }
 
     /// The figures in the output of a simulation or a fuzz target.
-    #[must_use]
     pub fn printed(output: &str) -> Self {
         let mut figures = Self::default();
         for line in output.lines() {
@@ -140,7 +138,6 @@ impl Figures {
 }
 
 /// The given percentile of the times. 0 if there are none.
-#[must_use]
 pub fn percentile(times: &[f64], percent: usize) -> f64 {
     let mut sorted = times.to_vec();
     sorted.sort_by(f64::total_cmp);

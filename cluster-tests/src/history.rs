@@ -80,7 +80,6 @@ pub struct Delivery<'a> {
 impl History {
     /// All attempts. An attempt without a recorded end counts as unanswered after the dot, because the run may have
     /// stopped before its end. That allows both results.
-    #[must_use]
     pub fn tries(&self) -> Vec<Try<'_>> {
         let all_ends = self.events.iter().filter_map(|event| match event {
             Event::Replied {
@@ -147,7 +146,6 @@ impl History {
     }
 
     /// The numbers of the deliveries whose 250 a node has read. Of the others the cluster may know nothing.
-    #[must_use]
     pub fn confirmed(&self) -> HashSet<u64> {
         self.events
             .iter()
@@ -158,7 +156,6 @@ impl History {
             .collect()
     }
 
-    #[must_use]
     pub fn deliveries(&self) -> Vec<Delivery<'_>> {
         self.events
             .iter()
@@ -190,7 +187,6 @@ impl History {
     }
 
     /// Each delivery with its attempt.
-    #[must_use]
     pub fn deliveries_of_tries(&self) -> Vec<(Delivery<'_>, Try<'_>)> {
         let tries: std::collections::HashMap<AttemptId, Try<'_>> = self
             .tries()
@@ -209,19 +205,16 @@ impl History {
     }
 
     /// The times of faults.
-    #[must_use]
     pub fn disturbances(&self) -> Disturbances {
         self.disturbances_where(|_, _| true)
     }
 
     /// The times of faults at this node.
-    #[must_use]
     pub fn disturbances_at(&self, node: &str) -> Disturbances {
         self.disturbances_where(|_, nodes| nodes.iter().any(|name| name == node))
     }
 
     /// The times of all faults but the deaths of this node.
-    #[must_use]
     pub fn disturbances_but_deaths_of(&self, node: &str) -> Disturbances {
         let is_death = |fault| matches!(fault, Fault::Kill | Fault::PowerCut);
         self.disturbances_where(|fault, nodes| !is_death(fault) || nodes != [node])
@@ -252,7 +245,6 @@ impl History {
     }
 
     /// The seconds from the beginning to the 250, for attempts from `first` on.
-    #[must_use]
     pub fn waits_since(&self, first: AttemptId) -> Vec<f64> {
         let mut begun = BTreeMap::new();
         let mut waits = Vec::new();
@@ -274,7 +266,6 @@ impl History {
 
     /// The seconds that letters only for `domain` waited for their 250, for letters since `from`. For a letter
     /// without a 250, the time until now.
-    #[must_use]
     pub fn waits_of(&self, domain: &str, from: f64) -> Vec<f64> {
         let mut begun: BTreeMap<u64, f64> = BTreeMap::new();
         let mut letters: BTreeMap<AttemptId, u64> = BTreeMap::new();
@@ -308,7 +299,6 @@ impl History {
     }
 
     /// The beginning of each attempt.
-    #[must_use]
     pub fn begun(&self) -> BTreeMap<AttemptId, f64> {
         self.timed()
             .filter_map(|(at, event)| match event {
@@ -319,7 +309,6 @@ impl History {
     }
 
     /// The first queue lifetime that the run has set for each domain, in seconds.
-    #[must_use]
     pub fn first_lifetimes(&self) -> BTreeMap<&str, f64> {
         let mut lifetimes = BTreeMap::new();
         for event in &self.events {
@@ -331,7 +320,6 @@ impl History {
     }
 
     /// How often each fault began.
-    #[must_use]
     pub fn faults(&self) -> BTreeMap<Fault, usize> {
         let mut counts = BTreeMap::new();
         for event in &self.events {
@@ -344,13 +332,11 @@ impl History {
 
     /// The number of contents that primaries got with this framing. `cut`: the primary closed the connection in the
     /// middle.
-    #[must_use]
     pub fn contents(&self, framing: Framing, cut: bool) -> usize {
         let wanted = Event::Content { framing, cut };
         self.events.iter().filter(|event| **event == wanted).count()
     }
 
-    #[must_use]
     pub fn acknowledged(&self) -> usize {
         self.tries()
             .iter()
@@ -360,7 +346,6 @@ impl History {
 }
 
 /// The domain of an address.
-#[must_use]
 pub fn domain_of(address: &str) -> &str {
     address.rsplit('@').next().unwrap_or_default()
 }
@@ -376,7 +361,6 @@ pub struct Disturbances {
 const UNRECORDED: f64 = 10.0;
 
 impl Disturbances {
-    #[must_use]
     pub fn cover(&self, at: f64) -> bool {
         self.spans
             .iter()

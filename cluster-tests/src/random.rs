@@ -5,7 +5,6 @@ pub const SEED_VARIABLE: &str = "HOLDFAST_TEST_SEED";
 const SEED_DEFAULT: u64 = 20_240_229;
 
 /// The seed of this run.
-#[must_use]
 pub fn seed() -> u64 {
     match std::env::var(SEED_VARIABLE) {
         Ok(text) => text
@@ -20,7 +19,6 @@ pub fn seed() -> u64 {
 pub struct Random(u64);
 
 impl Random {
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut mixed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -41,7 +41,6 @@ pub(super) fn cluster_options(config: &Config, flush_times: FlushTimes) -> Optio
 }
 
 /// For work on the data of a stopped node.
-#[must_use]
 pub fn offline_options(config: &Config) -> Options {
     Options {
         fatal: Arc::new(|why| {

@@ -112,7 +112,6 @@ impl ServeError {
         }
     }
 
-    #[must_use]
     pub fn fix(&self) -> Option<String> {
         Some(match self {
             Self::Listen {

@@ -25,7 +25,6 @@ pub struct User {
 
 impl User {
     /// The user that runs this process.
-    #[must_use]
     pub fn me() -> Self {
         Self {
             uid: geteuid().as_raw(),
@@ -34,7 +33,6 @@ impl User {
     }
 
     /// `None` if there is nothing at `path`, or if this process has no permission to stat it.
-    #[must_use]
     pub fn owner_of(path: &Path) -> Option<Self> {
         let found = fs::metadata(path).ok()?;
         Some(Self {
@@ -43,13 +41,11 @@ impl User {
         })
     }
 
-    #[must_use]
     pub fn is_root(self) -> bool {
         self.uid == 0
     }
 
     /// The name as commands accept it. A user without a name has a number.
-    #[must_use]
     pub fn name(self) -> String {
         name_of_id("/etc/passwd", self.uid)
     }
@@ -59,7 +55,6 @@ impl User {
     }
 
     /// The first of the node's files in a data directory that belongs to another user.
-    #[must_use]
     pub fn strange_file_in(self, data_dir: &Path) -> Option<PathBuf> {
         let folders = FOLDERS.iter().map(|name| data_dir.join(name));
         let mut files = folders.flat_map(|folder| {
@@ -92,7 +87,6 @@ impl User {
     }
 
     /// The command with which root lets this user read the certificate's files.
-    #[must_use]
     pub fn to_read(self, cert: &Path, key: &Path) -> String {
         let mut inaccessible = BTreeSet::new();
         for file in [cert, key] {
@@ -161,7 +155,6 @@ pub enum PermissionError {
 }
 
 impl PermissionError {
-    #[must_use]
     pub fn fix(&self) -> String {
         match self {
             Self::Root { user, .. } => format!(

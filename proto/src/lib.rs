@@ -31,7 +31,6 @@ macro_rules! with_plan_settings {
 
 impl ledger::SenderCheck {
     /// As people type it.
-    #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -43,7 +42,6 @@ impl ledger::SenderCheck {
 
 impl ledger::Filter {
     /// As people type it.
-    #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Off => "off",

@@ -28,7 +28,6 @@ pub struct Strike {
 
 impl Strike {
     /// The node to kill. `leader` is one of `nodes`, if there is a leader.
-    #[must_use]
     pub fn victim<'a>(&self, nodes: &'a [String], leader: Option<&str>) -> Option<&'a str> {
         let candidates: Vec<&String> = nodes
             .iter()
@@ -44,7 +43,6 @@ impl Strike {
 }
 
 /// `count` kills. Each role comes once before any comes again, so that a short run tests them all.
-#[must_use]
 pub fn strikes(seed: u64, count: usize) -> Vec<Strike> {
     let mut random = Random::new(seed);
     let mut strikes = Vec::new();

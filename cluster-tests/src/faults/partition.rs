@@ -17,7 +17,6 @@ pub struct Shape {
 
 impl Shape {
     /// The links that are cut if `leader` is the leader.
-    #[must_use]
     pub fn links(&self, leader: u8) -> BTreeSet<Link> {
         let place = |machine| match machine {
             1 => leader,
@@ -112,7 +111,6 @@ const fn five(name: &'static str, cut: fn() -> Vec<Link>) -> Shape {
 }
 
 /// Whether a machine and those that it can reach in both directions are a quorum, so that one of them can lead.
-#[must_use]
 pub fn some_quorum_is_left(machines: u8, cut: &BTreeSet<Link>) -> bool {
     (1..=machines).any(|leader| {
         let heard = (1..=machines)

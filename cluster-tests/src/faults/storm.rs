@@ -197,13 +197,11 @@ struct Sea {
 
 /// A storm for this number of machines and domains, which ends after `length`. The faults are sorted by their
 /// beginnings.
-#[must_use]
 pub fn plan(seed: u64, machines: u8, domains: usize, length: Duration) -> Vec<Blow> {
     plan_with(1, seed, machines, domains, length)
 }
 
 /// A storm in which nodes stay half well for longer than the rules let mail wait.
-#[must_use]
 pub fn plan_slow(seed: u64, machines: u8, domains: usize, length: Duration) -> Vec<Blow> {
     plan_with(SLOWNESS, seed, machines, domains, length)
 }
@@ -382,7 +380,6 @@ fn power_cut(machines: &[u8]) -> What {
 
 impl What {
     /// The machines that stop during the fault.
-    #[must_use]
     pub fn stills(&self) -> BTreeSet<u8> {
         match self {
             Self::Kill { machine }

@@ -19,7 +19,6 @@ pub fn be_alone() {
 }
 
 /// Whether seconds are judged.
-#[must_use]
 pub fn is_alone() -> bool {
     std::env::var_os(ALONE_VARIABLE).is_some()
 }

@@ -16,13 +16,11 @@ const NOT_POSSIBLE: [i32; 3] = [2, 5, NOT_FOUND];
 
 impl Sandbox {
     /// Runs a client command against one node.
-    #[must_use]
     pub fn ask(&self, node: &str, command: &[&str]) -> Output {
         ask(self.node(node), command)
     }
 
     /// Runs a client command against one node while the test continues.
-    #[must_use]
     pub fn begin_asking(&self, node: &str, command: &[&str]) -> Child {
         begin_asking(self.node(node), command)
     }
@@ -58,7 +56,6 @@ impl Sandbox {
     }
 
     /// Sets up an operator's token, and returns its secret. `options` are those of `access token add`.
-    #[must_use]
     pub fn operator_token(&self, node: &str, name: &str, options: &[&str]) -> String {
         operator_token(name, options, |command| self.ask(node, command))
     }

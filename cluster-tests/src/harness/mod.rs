@@ -45,7 +45,6 @@ pub use sender::{Load, Session, Unfinished};
 pub use world::{apart, have_address, in_its_own_world};
 
 /// A port that is free now.
-#[must_use]
 pub fn free_port() -> u16 {
     ports::free(1)
 }

@@ -79,13 +79,11 @@ impl Shared {
 }
 
 impl Primary {
-    #[must_use]
     pub fn new(domain: &'static str, at: IpAddr, seed: u64, recorder: Arc<Recorder>) -> Self {
         Self::at(domain, (at, ports::free(1)).into(), seed, recorder)
     }
 
     /// A primary with a port of the test's choice.
-    #[must_use]
     pub fn at(
         domain: &'static str,
         address: SocketAddr,
@@ -134,7 +132,6 @@ impl Primary {
             .store(is_withholding, Ordering::Relaxed);
     }
 
-    #[must_use]
     pub fn domain(&self) -> &'static str {
         self.shared.domain
     }
@@ -156,7 +153,6 @@ impl Primary {
         *self.shared.users.lock() = Some(users);
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.shared.address
     }

@@ -62,7 +62,6 @@ pub struct Run {
 
 impl Run {
     /// Three nodes, two protected domains, and both primaries down. There are no senders yet.
-    #[must_use]
     pub fn start() -> Self {
         let (recorder, primaries) = surroundings(Ipv4Addr::LOCALHOST.into());
         let primary = primaries[0].address();
@@ -72,7 +71,6 @@ impl Run {
 
     /// Starts `count` nodes, each on a machine of its own with a disk of `disk_bytes`. This needs separate
     /// namespaces.
-    #[must_use]
     pub fn on_machines(count: u8, disk_bytes: u64) -> Self {
         let size = Size {
             disk_bytes,
@@ -82,13 +80,11 @@ impl Run {
     }
 
     /// Starts `count` nodes on machines of this size.
-    #[must_use]
     pub fn on_machines_of(count: u8, size: Size) -> Self {
         Self::in_network(&binary(), count, Network::new(count), size)
     }
 
     /// Starts `count` nodes that delete their log after this many entries.
-    #[must_use]
     pub fn with_short_logs(count: u8, entries: u64) -> Self {
         let mut network = Network::new(count);
         network.set_snapshot_every(entries);
@@ -96,14 +92,12 @@ impl Run {
     }
 
     /// Starts `count` nodes whose links can be made slow or lossy.
-    #[must_use]
     pub fn over_relays(count: u8, wan_profile: &'static str) -> Self {
         let network = Network::with_relays(count, wan_profile, seed());
         Self::in_network(&binary(), count, network, Size::ORDINARY)
     }
 
     /// Starts `count` nodes of an older feature level, which can be upgraded, over such links.
-    #[must_use]
     pub fn over_relays_of_level(count: u8, wan_profile: &'static str, level: u32) -> Self {
         let mut network = Network::with_relays(count, wan_profile, seed());
         network.set_level(Some(level));
@@ -117,13 +111,11 @@ impl Run {
 
     /// Starts `count` nodes of `binary` over such links. Their senders have a public address, and the nodes ask the
     /// DNS of an [`Office`](crate::office::Office).
-    #[must_use]
     pub fn in_public(binary: &Path, count: u8) -> Self {
         Self::in_public_on(binary, count, Size::ORDINARY)
     }
 
     /// The same on machines of this size.
-    #[must_use]
     pub fn in_public_on(binary: &Path, count: u8, size: Size) -> Self {
         let mut network = Network::with_relays(count, "lan", seed());
         network.make_public();
@@ -131,13 +123,11 @@ impl Run {
     }
 
     /// Starts `count` nodes over such links. They ask two name servers, and know the primaries by name.
-    #[must_use]
     pub fn with_names(count: u8) -> Self {
         Self::with_names_in(Network::with_relays(count, "lan", seed()), count)
     }
 
     /// The same with nodes that know no phrase of a server's answers.
-    #[must_use]
     pub fn with_names_without_phrases(count: u8) -> Self {
         let mut network = Network::with_relays(count, "lan", seed());
         network.empty_tables_of_phrases();
@@ -145,7 +135,6 @@ impl Run {
     }
 
     /// As [`Self::with_names`], with connections from node to node, and with timers so long that load seldom causes an election.
-    #[must_use]
     pub fn with_names_without_relays(count: u8) -> Self {
         let mut network = Network::new(count);
         network.set_wan_profile("global");
@@ -289,7 +278,6 @@ impl Run {
     }
 
     /// The zones of both domains, which name all nodes.
-    #[must_use]
     pub fn mx_records(&self) -> String {
         let mut records = Vec::new();
         for domain in DOMAINS {
@@ -360,14 +348,12 @@ impl Run {
     }
 
     /// Waits for a leader and returns its name.
-    #[must_use]
     pub fn leader(&self) -> String {
         wait_for("a leader", || self.sandbox.leader())
     }
 
     /// # Panics
     /// The cluster has more or fewer than three nodes.
-    #[must_use]
     pub fn leader_and_followers(&self) -> [String; 3] {
         let leader = self.leader();
         let mut names = self.sandbox.names();
@@ -403,7 +389,6 @@ impl Run {
     }
 
     /// Waits until a node has the lease of the domain, and returns its name.
-    #[must_use]
     pub fn holder(&self, domain: &str) -> String {
         wait_for(&format!("a lease of {domain}"), || {
             let status = self.sandbox.status()?;

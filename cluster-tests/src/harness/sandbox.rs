@@ -64,19 +64,16 @@ pub struct Sandbox {
 
 impl Sandbox {
     /// Starts a cluster of `count` nodes for `domain`.
-    #[must_use]
     pub fn start(count: u16, domain: &str, primary: SocketAddr) -> Self {
         Self::start_with(count, domain, primary, &[])
     }
 
     /// Starts a cluster with more options for `holdfast dev`.
-    #[must_use]
     pub fn start_with(count: u16, domain: &str, primary: SocketAddr, options: &[&str]) -> Self {
         Self::start_by(&binary(), count, domain, primary, options)
     }
 
     /// Starts a cluster of another binary, which also writes the configurations.
-    #[must_use]
     pub fn start_by(
         binary: &Path,
         count: u16,
@@ -150,7 +147,6 @@ impl Sandbox {
 
     /// Starts a cluster with each node on a machine of its own in `network`. The nodes send notifications to
     /// `relay_via`. This needs separate namespaces.
-    #[must_use]
     pub fn on_machines(
         binary: &Path,
         count: u8,
@@ -303,24 +299,20 @@ impl Sandbox {
     }
 
     /// The nodes that this test has not stopped.
-    #[must_use]
     pub fn alive(&self) -> Vec<String> {
         let is_alive = |name: &String| !self.dead.contains(name) && !self.paused.contains(name);
         self.names().into_iter().filter(is_alive).collect()
     }
 
     /// The nodes that this test has killed.
-    #[must_use]
     pub fn dead(&self) -> Vec<String> {
         self.dead.iter().cloned().collect()
     }
 
-    #[must_use]
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    #[must_use]
     pub fn node(&self, name: &str) -> &Node {
         self.nodes
             .iter()
@@ -328,25 +320,21 @@ impl Sandbox {
             .expect("a node of the sandbox")
     }
 
-    #[must_use]
     pub fn names(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.name.clone()).collect()
     }
 
     /// The folder for files that explain a failure.
-    #[must_use]
     pub fn folder(&self) -> Option<&Path> {
         self.folder.as_ref().map(TempDir::path)
     }
 
     /// The cluster's status from one node. `None` if it does not answer.
-    #[must_use]
     pub fn status_of(&self, node: &str) -> Option<Value> {
         status_of(self.node(node))
     }
 
     /// The cluster's status from the first node that answers.
-    #[must_use]
     pub fn status(&self) -> Option<Value> {
         self.nodes
             .iter()
@@ -355,7 +343,6 @@ impl Sandbox {
     }
 
     /// The leader, if it has a quorum.
-    #[must_use]
     pub fn leader(&self) -> Option<String> {
         let status = self.status()?;
         (status["quorum"] == true).then(|| status["leader"].as_str().map(str::to_owned))?
@@ -477,7 +464,6 @@ fn on_other_ports(text: &str, first: u16) -> (String, Vec<u16>) {
 }
 
 /// What each node lacks according to `status`. It changes while nodes catch up.
-#[must_use]
 pub fn lacks(status: &Value) -> Vec<String> {
     let of_node = |node: &Value| {
         format!(
@@ -537,7 +523,6 @@ fn state_of(process: &Path) -> Option<String> {
 }
 
 /// The binary under test. It is in the folder above that of this test's executable.
-#[must_use]
 pub fn binary() -> PathBuf {
     if let Some(path) = std::env::var_os(BINARY_VARIABLE) {
         return path.into();

@@ -37,7 +37,6 @@ pub type Courses<'a> = BTreeMap<(AttemptId, &'a str), Course<'a>>;
 
 impl Course<'_> {
     /// When a person first did this.
-    #[must_use]
     pub fn acted(&self, act: Act) -> Option<f64> {
         self.acts
             .iter()
@@ -46,7 +45,6 @@ impl Course<'_> {
     }
 
     /// Whether the cluster has shown that it was still open after this time.
-    #[must_use]
     pub fn is_open_after(&self, time: f64) -> bool {
         let acts = self.acts.iter().map(|(at, _)| at);
         let mut signs = self.deliveries.iter().chain(&self.notices).chain(acts);
@@ -54,7 +52,6 @@ impl Course<'_> {
     }
 
     /// Whether it ended without a delivery, in a way that a person was shown.
-    #[must_use]
     pub fn has_failed_visibly(&self) -> bool {
         let has_failed = |row: &Row| !row.status.is_open() && row.status != State::Delivered;
         !self.notices.is_empty() || self.rows.iter().any(|(_, _, row)| has_failed(row))
@@ -68,7 +65,6 @@ pub struct Lifetimes<'a>(HashMap<&'a str, Vec<(f64, f64, f64)>>);
 impl Lifetimes<'_> {
     /// The earliest time at which mail for `to` may expire. If the lifetime becomes shorter while the mail is queued,
     /// the mail keeps the former one for a day.
-    #[must_use]
     pub fn earliest_end(&self, to: &str, course: &Course<'_>) -> f64 {
         let changes = self.0.get(domain_of(to)).into_iter().flatten();
         let received = course.received;
@@ -117,7 +113,6 @@ impl History {
         })
     }
 
-    #[must_use]
     pub fn lifetimes(&self) -> Lifetimes<'_> {
         let mut lifetimes: HashMap<&str, Vec<_>> = HashMap::new();
         for ((at, event), logged) in self.dated().zip(self.logged()) {
@@ -132,13 +127,11 @@ impl History {
     }
 
     /// Since when the cluster has the newest feature level, and so makes all promises.
-    #[must_use]
     pub fn finalized(&self) -> f64 {
         super::waits::finalized(self.dated())
     }
 
     /// The recipients of all attempts.
-    #[must_use]
     pub fn courses(&self) -> Courses<'_> {
         let mut courses = Courses::new();
         let mut ids: HashMap<&str, AttemptId> = HashMap::new();
@@ -249,7 +242,6 @@ impl History {
 
     /// The recipients that may have ended before the upgrade was finalized, without a notice. An older feature level
     /// lists no finished mail, and notifies only proven senders.
-    #[must_use]
     pub fn ended_by_older_rules<'a>(&self, courses: &Courses<'a>) -> HashSet<(AttemptId, &'a str)> {
         let finalized = self.finalized();
         let lifetimes = self.lifetimes();
@@ -277,7 +269,6 @@ impl History {
 
     /// The recipients that ended without a delivery. The rule
     /// [`books_do_not_balance`](crate::invariants::reporting::books_do_not_balance) judges whether that was right.
-    #[must_use]
     pub fn failed(&self) -> HashSet<(AttemptId, &str)> {
         let courses = self.courses();
         let mut failed = self.ended_by_older_rules(&courses);
@@ -289,7 +280,6 @@ impl History {
     }
 
     /// The attempts that a primary may have got from the session of their sender.
-    #[must_use]
     pub fn passed(&self) -> HashSet<AttemptId> {
         let passed = self
             .courses()

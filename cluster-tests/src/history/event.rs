@@ -13,7 +13,6 @@ pub struct AttemptId(pub u64);
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
-    #[must_use]
     pub fn compute(bytes: &[u8]) -> Self {
         Self(*blake3::hash(bytes).as_bytes())
     }
@@ -123,7 +122,6 @@ impl Fault {
     ];
 
     /// Whether mail servers get no mail from the node.
-    #[must_use]
     pub fn is_block(self) -> bool {
         matches!(
             self,

@@ -80,12 +80,10 @@ impl Limits {
 
 impl History {
     /// Whether the run had the machine for itself.
-    #[must_use]
     pub fn is_alone(&self) -> bool {
         self.events.contains(&Event::Alone)
     }
 
-    #[must_use]
     pub fn limits(&self) -> &'static Limits {
         if self.is_alone() {
             &Limits::ALONE

@@ -31,7 +31,6 @@ impl fmt::Display for BadLine {
 impl std::error::Error for BadLine {}
 
 impl History {
-    #[must_use]
     pub fn json_lines(&self) -> String {
         let line = |(at, event)| serde_json::to_string(&Line { at, event }).expect("JSON") + "\n";
         self.timed().map(line).collect()

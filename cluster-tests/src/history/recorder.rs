@@ -46,7 +46,6 @@ impl Recorder {
     }
 
     /// Seconds since the beginning.
-    #[must_use]
     pub fn now(&self) -> f64 {
         self.begun.elapsed().as_secs_f64()
     }
@@ -59,7 +58,6 @@ impl Recorder {
     }
 
     /// A new number for a delivery.
-    #[must_use]
     pub fn next_delivery(&self) -> u64 {
         self.deliveries.fetch_add(1, Ordering::Relaxed)
     }
@@ -69,25 +67,21 @@ impl Recorder {
     }
 
     /// The number of acknowledged messages so far.
-    #[must_use]
     pub fn acknowledged(&self) -> usize {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
     /// The latest acknowledged attempt, by its beginning.
-    #[must_use]
     pub fn newest_acknowledged(&self) -> AttemptId {
         AttemptId(self.newest_acknowledged.load(Ordering::Relaxed))
     }
 
     /// The record so far.
-    #[must_use]
     pub fn history(&self) -> History {
         self.lock().iter().cloned().collect()
     }
 
     /// The record so far, as [`History::json_lines`] writes it.
-    #[must_use]
     pub fn json_lines(&self) -> String {
         self.history().json_lines()
     }

@@ -17,7 +17,6 @@ pub struct Wait<'a> {
 
 impl History {
     /// The waits of all acknowledged recipients, but not of those that have failed.
-    #[must_use]
     pub fn waits(&self) -> Vec<Wait<'_>> {
         let (mut acknowledged, mut delivered) = (HashMap::new(), HashMap::new());
         let mut ids = HashMap::new();
@@ -71,7 +70,6 @@ impl History {
     }
 
     /// Since when the cluster makes all promises, by the time of the record. See [`Self::finalized`].
-    #[must_use]
     pub fn promises_from(&self) -> f64 {
         finalized(self.timed())
     }

@@ -160,7 +160,6 @@ pub struct Report(pub Vec<(&'static str, Verdict)>);
 
 /// Checks a history against every rule. The history must be complete: acknowledged mail must have had enough time
 /// for its delivery.
-#[must_use]
 pub fn check(history: &History) -> Report {
     Report(
         RULES
@@ -172,7 +171,6 @@ pub fn check(history: &History) -> Report {
 
 /// The first alarm of a rule, and a part of the history that still raises it in the same words. No single event of
 /// that part can go. [`Event::Alone`] always stays. `None`: the rule is not broken.
-#[must_use]
 pub fn cut(history: &History, rule: Rule) -> Option<(String, History)> {
     let alarms = |history: &History| match rule(history) {
         Verdict::Broken { how } => how,
@@ -204,7 +202,6 @@ fn without(history: &History, places: Range<usize>) -> History {
 }
 
 impl Report {
-    #[must_use]
     pub fn is_broken(&self) -> bool {
         self.0
             .iter()
@@ -212,7 +209,6 @@ impl Report {
     }
 
     /// Whether a case of the run could have broken the rule called `name`.
-    #[must_use]
     pub fn is_tried(&self, name: &str) -> bool {
         self.0
             .iter()

@@ -79,7 +79,6 @@ fn served(reply: io::Result<Reply>, code: u16) -> Reply {
 
 impl Company {
     /// All people get a link, and open it, a hundred at a time.
-    #[must_use]
     pub fn move_in(desk: &Desk, node: &Node) -> Self {
         have_address(ADDRESS);
         move_in(

@@ -18,7 +18,6 @@ pub struct Desk {
 }
 
 impl Desk {
-    #[must_use]
     pub fn new(nodes: Vec<Node>, recorder: &Arc<Recorder>) -> Self {
         Self {
             nodes,
@@ -72,7 +71,6 @@ impl Desk {
     }
 
     /// The number of notices that are written, and wait for their delivery.
-    #[must_use]
     pub fn notices(&self) -> usize {
         let lines = self.ask(&["mail", "list"]).unwrap_or_default();
         lines
@@ -82,7 +80,6 @@ impl Desk {
     }
 
     /// Whether a domain shows that its bounces wait for their turn.
-    #[must_use]
     pub fn bounces_wait(&self, domain: &str) -> bool {
         let problems = self.must(&["domain", "show", domain])["problems"].to_string();
         problems.contains("The last notification waits")
@@ -92,7 +89,6 @@ impl Desk {
     ///
     /// # Panics
     /// A row is not as the manual describes it.
-    #[must_use]
     pub fn rows(&self) -> Vec<Row> {
         let all = [
             "mail",

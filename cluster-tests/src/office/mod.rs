@@ -73,14 +73,12 @@ pub struct Office {
 
 impl Office {
     /// The customer's browser at this node.
-    #[must_use]
     pub fn browser(&self, node: &Node) -> Web {
         customer::sign_in_at(node)
     }
 
     /// Sets the domains up, with commands that every version has. From now on the senders are varied, and the primaries
     /// picky.
-    #[must_use]
     pub fn open(run: &Run) -> Self {
         let desk = Desk::new(run.sandbox.nodes().to_vec(), &run.recorder);
         // The next command must not ask a node that has yet to apply this one.

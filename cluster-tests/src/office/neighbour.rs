@@ -34,7 +34,6 @@ fn web(node: &Node) -> Web {
 }
 
 impl Neighbour {
-    #[must_use]
     pub fn move_in(desk: &Desk, quota: &str) -> Self {
         let options = ["--primary", NO_SERVER, "--quota", quota];
         move_in(desk, NOISY, &options, (NAME, PASSWORD));
@@ -65,7 +64,6 @@ impl Neighbour {
     }
 
     /// Colleagues come, make changes, and go. Returns the number of their changes.
-    #[must_use]
     pub fn fill_the_audit(&self, desk: &Desk, colleagues: usize) -> usize {
         let admin = insist(desk, "a session", |web| web.try_sign_in(NAME, PASSWORD));
         let people = page("/people");
@@ -107,7 +105,6 @@ impl Neighbour {
     }
 
     /// The browser of a person with a link.
-    #[must_use]
     pub fn link(&self, node: &Node) -> Web {
         let admin = web(node).sign_in(NAME, PASSWORD);
         let inboxes = page("/inboxes");
@@ -146,13 +143,11 @@ impl Neighbour {
     }
 
     /// The person begins large forms, which take room at the node. The person's further forms wait behind them.
-    #[must_use]
     pub fn stall_uploads(link: &Web) -> [OpenPage; 16] {
         [(); 16].map(|()| link.announce("/inbox/write", 8 << 20, 100_000))
     }
 
     /// Messages that are small, and costly to read. Returns their ids.
-    #[must_use]
     pub fn get_costly_mail(node: &Node) -> Vec<String> {
         let part = "Content-Type: multipart/related; boundary=b\r\n\r\n--b\r\n";
         let html = "Content-Type: text/html\r\n\r\n";
@@ -189,7 +184,6 @@ impl Neighbour {
     }
 
     /// A stranger's message of so many bytes for the domain. Returns the last reply.
-    #[must_use]
     pub fn get_mail(node: &Node, bytes: usize) -> String {
         bring(
             Secure::connect(node.smtp),
@@ -200,7 +194,6 @@ impl Neighbour {
     }
 
     /// The customer sends one to its own server, which is down. Returns the last reply.
-    #[must_use]
     pub fn send_mail(node: &Node, bytes: usize) -> String {
         let mut session = Secure::connect(node.submission.expect("a port"));
         session.ask("EHLO office.noisy.test");
@@ -210,7 +203,6 @@ impl Neighbour {
     }
 
     /// Bounces or purges one message with the API. Returns the answer. The customer's other requests may be in the way.
-    #[must_use]
     pub fn act(&self, desk: &Desk, how: &str, id: &str) -> String {
         let state = if how == "purge" { "dropped" } else { "queued" };
         let body = json!({"how": how, "ids": [id], "state": state}).to_string();

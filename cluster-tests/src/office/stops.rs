@@ -6,7 +6,6 @@ use crate::history::{Event, Stop, Stopped};
 
 impl Desk {
     /// Returns false if the program has no such command.
-    #[must_use]
     pub fn pause(&self, domain: &str) -> bool {
         let command = ["domain", "pause", domain, "--for", "7d"];
         self.stop(&command, stop(domain, Stopped::Delivery))
@@ -20,7 +19,6 @@ impl Desk {
 
     /// Puts the oldest queued message of the domain on hold, and deletes the next one. Returns the commands that the
     /// cluster has confirmed.
-    #[must_use]
     pub fn hold_and_delete(&self, domain: &str) -> Vec<Stop> {
         let mut rows = self.rows();
         rows.retain(|row| row.domain == domain && row.status == State::Queued);

@@ -17,7 +17,6 @@ pub struct ApiTools {
 
 impl ApiTools {
     /// With the document that this node serves.
-    #[must_use]
     pub fn at(portal: SocketAddr) -> Self {
         let folder = folder("api");
         let document = Web::new(portal).get("/api/v1/openapi.json").json();

@@ -55,7 +55,6 @@ pub struct Page<'a> {
 }
 
 impl Browser {
-    #[must_use]
     pub fn start() -> Self {
         let port = free_port();
         let driver = Command::new("chromedriver")
@@ -87,7 +86,6 @@ impl Browser {
     }
 
     /// Opens a new window, with width and height in pixels.
-    #[must_use]
     pub fn open(&self, (width, height): (u32, u32), scripts: bool) -> Page<'_> {
         let size = format!("--window-size={width},{height}");
         let mut arguments = vec![
@@ -207,13 +205,11 @@ impl Page<'_> {
         self.send_command("Page.navigate", &json!({"url": url}));
     }
 
-    #[must_use]
     pub fn url(&self) -> String {
         self.get("url").as_str().unwrap_or_default().to_owned()
     }
 
     /// All visible text.
-    #[must_use]
     pub fn text(&self) -> String {
         let path = format!("/session/{}/element", self.session);
         let wanted = json!({"using": "css selector", "value": "body"});
@@ -228,7 +224,6 @@ impl Page<'_> {
     }
 
     /// The text of the element that a CSS selector finds.
-    #[must_use]
     pub fn read(&self, what: &str) -> String {
         let text = self.get(&format!("element/{}/text", self.find(what)));
         text.as_str().unwrap_or_default().to_owned()
@@ -253,7 +248,6 @@ impl Page<'_> {
     }
 
     /// Follows a link to a file. Returns the name and the content that the browser saves.
-    #[must_use]
     pub fn download(&self, link: &str) -> (String, Vec<u8>) {
         let folder = tempfile::tempdir().expect("a folder");
         let behaviour = json!({"behavior": "allow", "downloadPath": folder.path()});
@@ -284,7 +278,6 @@ impl Page<'_> {
     }
 
     /// Pastes the clipboard into the field that a CSS selector finds. Returns the field's value.
-    #[must_use]
     pub fn paste(&self, field: &str) -> String {
         const CONTROL_V: &str = "\u{e009}v";
         self.fill(field, CONTROL_V);
@@ -337,7 +330,6 @@ impl Page<'_> {
 
     /// What the page's security policy has blocked, and failed scripts. A good page has none. Failed requests to a
     /// killed node do not count.
-    #[must_use]
     pub fn complaints(&self) -> Vec<String> {
         let log = self.post("se/log", &json!({"type": "browser"}));
         let entries = log.as_array().cloned().unwrap_or_default();
@@ -403,7 +395,6 @@ impl Page<'_> {
     }
 
     /// The findings of axe-core, and elements that are wider than the screen. The window must allow scripts.
-    #[must_use]
     pub fn barriers(&self) -> Vec<String> {
         if self.run("return window.axe === undefined") == true {
             self.run(&axe());

@@ -15,7 +15,6 @@ pub struct Certificate {
 
 impl Certificate {
     /// A certificate for `host`. Without an authority it signs itself, and can be an authority.
-    #[must_use]
     pub fn make(folder: &Path, host: &str, authority: Option<&Self>) -> Self {
         let [file, key, all] =
             ["pem", "key", "all"].map(|end| format!("{}/{host}.{end}", folder.display()));
@@ -63,13 +62,11 @@ impl Certificate {
     }
 
     /// The last fields of a TLSA record: the SHA-256 of the public key.
-    #[must_use]
     pub fn tlsa(&self) -> String {
         format!("1 1 {}", self.pin())
     }
 
     /// The SHA-256 of the public key.
-    #[must_use]
     pub fn pin(&self) -> String {
         let script = r#"openssl pkey -in "$0" -pubout -outform DER | openssl dgst -sha256 -r"#;
         must("sh", &["-c", script, &self.key])[..64].to_owned()

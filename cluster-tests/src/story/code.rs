@@ -8,7 +8,6 @@ use std::process::{Command, Stdio};
 const STEP: u64 = 30;
 
 /// The code for a key in letters and digits (RFC 4648 section 6), at this many seconds of Unix time.
-#[must_use]
 pub fn code(key: &str, seconds: u64) -> String {
     let key = bytes(key);
     let mut hex = String::new();

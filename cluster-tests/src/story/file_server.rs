@@ -18,13 +18,11 @@ pub struct FileServer {
 }
 
 impl FileServer {
-    #[must_use]
     pub fn start() -> Self {
         Self::start_with(None, &[])
     }
 
     /// Its certificate is from `authority`. `options` are those of `s_server`.
-    #[must_use]
     pub fn start_with(authority: Option<&Certificate>, options: &[&str]) -> Self {
         let folder = folder("https");
         let certificate = Certificate::make(folder.path(), "www.example.test", authority);
@@ -52,12 +50,10 @@ impl FileServer {
         fs::write(self.folder.path().join(name), answer).expect("a file");
     }
 
-    #[must_use]
     pub fn url(&self, name: &str) -> String {
         format!("https://{}/{name}", self.address)
     }
 
-    #[must_use]
     pub fn pin(&self) -> String {
         self.certificate.pin()
     }

@@ -34,7 +34,6 @@ impl Graph {
     /// The client's ID and secret.
     pub const CLIENT: (&'static str, &'static str) = ("backup-mx", "s3cret+of/the=client");
 
-    #[must_use]
     pub fn start(certificate: &Certificate) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let tenant = Arc::new(Mutex::new(Tenant {
@@ -46,12 +45,10 @@ impl Graph {
         Self(tenant)
     }
 
-    #[must_use]
     pub fn url(&self) -> String {
         format!("{}/v1.0", self.0.lock().origin)
     }
 
-    #[must_use]
     pub fn token_url(&self) -> String {
         format!("{}{TOKEN_PATH}", self.0.lock().origin)
     }

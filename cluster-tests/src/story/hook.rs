@@ -31,7 +31,6 @@ pub struct Request {
 
 impl Request {
     /// `Null`: the body is no JSON.
-    #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_default()
     }
@@ -50,7 +49,6 @@ pub struct Hook {
 }
 
 impl Hook {
-    #[must_use]
     pub fn at(address: IpAddr) -> Self {
         let listener = TcpListener::bind((address, 0)).expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -62,7 +60,6 @@ impl Hook {
         Self { address, inside }
     }
 
-    #[must_use]
     pub fn url(&self, path: &str) -> String {
         format!("http://{}{path}", self.address)
     }
@@ -74,7 +71,6 @@ impl Hook {
             .push(Webhook::new(secret).expect("a secret"));
     }
 
-    #[must_use]
     pub fn requests(&self, path: &str) -> Vec<Request> {
         let all = &self.inside.lock().requests;
         all.iter().filter(|it| it.path == path).cloned().collect()

@@ -36,7 +36,6 @@ struct Tenant {
 
 impl LastingIssuer {
     /// Its client is [`Issuers::CLIENT`].
-    #[must_use]
     pub fn start(folder: &Path, secret: &str) -> Self {
         have_address(Issuers::ADDRESS);
         let authority = Certificate::make(folder, "authority.test", None);
@@ -65,7 +64,6 @@ impl LastingIssuer {
     }
 
     /// Ends the sign-in that `begun` has sent to the issuer. `cookies` are the browser's other ones, each with a `;`.
-    #[must_use]
     pub fn sign_in(web: &Web, cookies: &str, begun: &Reply, subject: &str, address: &str) -> Reply {
         let (_, rest) = begun
             .head

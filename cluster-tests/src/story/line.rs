@@ -8,13 +8,11 @@ use std::process::Command;
 pub struct Lent(IpAddr);
 
 impl Lent {
-    #[must_use]
     pub fn new(address: IpAddr) -> Self {
         must("ip", &["addr", "add", &address.to_string(), "dev", "lo"]);
         Self(address)
     }
 
-    #[must_use]
     pub fn address(&self) -> IpAddr {
         self.0
     }

@@ -24,7 +24,6 @@ pub struct Received {
 
 impl Received {
     /// The value of the Subject field.
-    #[must_use]
     pub fn subject(&self) -> &str {
         let mut lines = self.text.lines();
         lines
@@ -73,12 +72,10 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    #[must_use]
     pub fn new() -> Self {
         Self::at(SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())))
     }
 
-    #[must_use]
     pub fn at(address: SocketAddr) -> Self {
         Self {
             address,
@@ -87,7 +84,6 @@ impl Mailbox {
         }
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -160,19 +156,16 @@ impl Mailbox {
     }
 
     /// How many connections the server has accepted since it came up.
-    #[must_use]
     pub fn connections(&self) -> usize {
         self.server.as_ref().map_or(0, SmtpServer::connections)
     }
 
     /// How often the server was asked about an address.
-    #[must_use]
     pub fn times_asked(&self, address: &str) -> usize {
         let asked = self.inside.asked.lock();
         asked.iter().filter(|name| *name == address).count()
     }
 
-    #[must_use]
     pub fn received(&self) -> Vec<Received> {
         self.inside.received.lock().clone()
     }

@@ -60,7 +60,6 @@ pub struct MisbehavingPrimary {
 }
 
 impl MisbehavingPrimary {
-    #[must_use]
     #[expect(clippy::new_without_default, reason = "it takes a port")]
     pub fn new() -> Self {
         Self {
@@ -70,7 +69,6 @@ impl MisbehavingPrimary {
         }
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -88,7 +86,6 @@ impl MisbehavingPrimary {
     }
 
     /// What came so far, by subject.
-    #[must_use]
     pub fn arrivals(&self) -> BTreeMap<String, Vec<Arrival>> {
         self.inside.arrivals.lock().clone()
     }

@@ -13,20 +13,17 @@ pub struct Answer {
 }
 
 /// Sends one message from `from` to `to` through the node at `address`.
-#[must_use]
 pub fn send(address: SocketAddr, from: &str, to: &str, subject: &str) -> Answer {
     let stream = TcpStream::connect(address).expect("a node listens");
     send_over(&stream, from, to, subject)
 }
 
 /// Sends one message over an open connection.
-#[must_use]
 pub fn send_over(stream: &TcpStream, from: &str, to: &str, subject: &str) -> Answer {
     converse(stream, from, &[to], subject)
 }
 
 /// Sends one message to several recipients. Its header names only the first one.
-#[must_use]
 pub fn send_to_all(address: SocketAddr, from: &str, to: &[&str], subject: &str) -> Answer {
     let stream = TcpStream::connect(address).expect("a node listens");
     converse(&stream, from, to, subject)
@@ -70,7 +67,6 @@ fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str) -> Answe
 
 /// Announces a message of `size` bytes in MAIL, and does not send it. Returns the answer to RCPT, or an earlier
 /// refusal.
-#[must_use]
 pub fn offer(address: SocketAddr, from: &str, to: &str, size: u64) -> Answer {
     let stream = TcpStream::connect(address).expect("a node listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a socket");

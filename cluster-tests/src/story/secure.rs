@@ -29,13 +29,11 @@ impl Drop for Ended {
 
 impl Secure {
     /// An SMTP session after STARTTLS.
-    #[must_use]
     pub fn connect(to: SocketAddr) -> Self {
         Self::open(None, to, STARTTLS)
     }
 
     /// Connects from an address of this machine.
-    #[must_use]
     pub fn connect_from(from: IpAddr, to: SocketAddr) -> Self {
         Self::open(Some(from), to, STARTTLS)
     }

@@ -16,7 +16,6 @@ pub struct Tour {
 }
 
 impl Tour {
-    #[must_use]
     pub fn start(folder: &Path) -> Self {
         let mut dev = Command::new(node_binary())
             .args(["dev", "--tour", "--json", "--dir"])
@@ -36,7 +35,6 @@ impl Tour {
     }
 
     /// The next line, which must be of this kind.
-    #[must_use]
     pub fn next(&self, kind: &str) -> Value {
         let line = self.said.recv_timeout(PATIENCE).expect(kind);
         assert_eq!(line["schema"], format!("holdfast.{kind}/v1"), "{line}");

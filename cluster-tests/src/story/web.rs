@@ -51,7 +51,6 @@ impl Reply {
     }
 
     /// The cookie that the answer sets: `NAME=VALUE`.
-    #[must_use]
     pub fn cookie(&self) -> Option<&str> {
         let (cookie, _) = self.header("set-cookie")?.split_once(';')?;
         Some(cookie)
@@ -71,7 +70,6 @@ impl Reply {
         Ok(b"\"'<>&".iter().copied().fold(value.to_owned(), unescape))
     }
 
-    #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("no JSON: {self:?}"))
     }
@@ -85,7 +83,6 @@ pub struct OpenPage {
 
 impl OpenPage {
     /// The text that has arrived so far.
-    #[must_use]
     pub fn text(&self) -> String {
         let said = self.said.lock();
         said.clone()
@@ -94,7 +91,6 @@ impl OpenPage {
 
 impl Web {
     /// A client without credentials.
-    #[must_use]
     pub fn new(to: SocketAddr) -> Self {
         Self {
             to,
@@ -149,23 +145,19 @@ impl Web {
         Ok(self.with_cookie(cookie.ok_or_else(|| format!("no session: {reply:?}"))?))
     }
 
-    #[must_use]
     pub fn get(&self, path: &str) -> Reply {
         self.send("GET", path, "", "")
     }
 
-    #[must_use]
     pub fn post(&self, path: &str, body: &Value) -> Reply {
         self.send("POST", path, "application/json", &body.to_string())
     }
 
     /// A request with any method.
-    #[must_use]
     pub fn call(&self, method: &str, path: &str, body: &Value) -> Reply {
         self.send(method, path, "application/json", &body.to_string())
     }
 
-    #[must_use]
     pub fn send_form(&self, path: &str, fields: &[(&str, &str)]) -> Reply {
         self.send("POST", path, FORM, &encoded(fields))
     }
@@ -206,7 +198,6 @@ impl Web {
     }
 
     /// Presses a button on the page at `page`, and keeps the answer from `path` open.
-    #[must_use]
     pub fn press_and_stay(&self, page: &str, path: &str) -> OpenPage {
         let key = self.get(page).field("key").expect("a form");
         let request = self.request("POST", path, FORM, &encoded(&[("key", &key)]));

@@ -41,13 +41,11 @@ pub struct Zone {
 
 impl Zone {
     /// Resolvers may cache its answers for `ttl`.
-    #[must_use]
     pub fn new(ttl: Duration) -> Self {
         Self::at((Ipv4Addr::LOCALHOST, 0).into(), ttl)
     }
 
     /// A server with this address, which a machine can have in its `resolv.conf`.
-    #[must_use]
     pub fn at(address: SocketAddr, ttl: Duration) -> Self {
         Self::start(address, ttl, Arc::default())
     }
@@ -82,7 +80,6 @@ impl Zone {
         }
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

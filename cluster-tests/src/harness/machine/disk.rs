@@ -46,7 +46,6 @@ pub struct Disk {
 
 impl Disk {
     /// Creates an empty disk of `bytes` in the file `image`, and mounts it at `at`.
-    #[must_use]
     pub fn new(image: PathBuf, at: PathBuf, bytes: u64) -> Self {
         File::create(&image)
             .and_then(|file| file.set_len(bytes))
@@ -73,12 +72,10 @@ impl Disk {
     }
 
     /// The file that contains the disk.
-    #[must_use]
     pub(crate) fn image(&self) -> &Path {
         &self.image
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.at
     }
@@ -105,7 +102,6 @@ impl Disk {
     }
 
     /// All files as programs see them, synced or not. Without power they cannot be read.
-    #[must_use]
     pub(crate) fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let mut found = Vec::new();
         read_files(&self.at, &mut found);
@@ -184,7 +180,6 @@ impl Disk {
     }
 
     /// The free space, bytes.
-    #[must_use]
     pub fn free(&self) -> u64 {
         let said = std::process::Command::new("df")
             .args(["--output=avail", "--block-size=1"])
@@ -267,7 +262,6 @@ pub struct Quota {
 impl Quota {
     /// Moves the contents of `folder` to a new file system in the file `image`, with a quota of `bytes`. No process
     /// may have open files in the folder.
-    #[must_use]
     pub fn over(folder: &Path, image: &Path, bytes: u64) -> Self {
         File::create(image)
             .and_then(|file| file.set_len(QUOTA_DISK_BYTES))

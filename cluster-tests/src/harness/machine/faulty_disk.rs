@@ -41,7 +41,6 @@ pub struct FaultyDisk {
 
 impl FaultyDisk {
     /// Compiles the library into `folder`.
-    #[must_use]
     pub fn new(folder: &Path) -> Self {
         let disk = Self {
             library: folder.join("faulty_disk.so"),
@@ -61,7 +60,6 @@ impl FaultyDisk {
 
     /// The environment for a node. The `nth` of these calls on a file below `folder` has the fault. The report of
     /// an earlier node is deleted.
-    #[must_use]
     pub fn environment(
         &self,
         folder: &Path,
@@ -97,7 +95,6 @@ impl FaultyDisk {
     }
 
     /// The report, after the fault has happened.
-    #[must_use]
     pub fn word(&self) -> Option<String> {
         fs::read_to_string(&self.word).ok()
     }

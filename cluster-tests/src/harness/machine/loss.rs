@@ -33,7 +33,6 @@ impl Loss {
     ];
 
     /// Returns whether the node has such a file.
-    #[must_use]
     pub fn strike(self, data_dir: &Path) -> bool {
         let extension = match self {
             Self::LogEndsInZeros | Self::LogIsCut | Self::LogIsGone => "log",

@@ -55,7 +55,6 @@ impl Memory {
     }
 
     /// How often the kernel killed a process because of the limit.
-    #[must_use]
     pub fn kills(&self) -> u64 {
         let events = self.read(match self.version {
             Version::One => "memory.oom_control",
@@ -69,7 +68,6 @@ impl Memory {
     }
 
     /// The highest memory use.
-    #[must_use]
     pub fn most(&self) -> u64 {
         let bytes = self.read(match self.version {
             Version::One => "memory.max_usage_in_bytes",

@@ -57,7 +57,6 @@ pub struct Machine {
 
 impl Machine {
     /// The address for the clients of a flood, which distinguishes them from others.
-    #[must_use]
     pub fn flood_address(&self) -> SocketAddr {
         flood_address(self.number)
     }

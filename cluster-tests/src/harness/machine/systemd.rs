@@ -72,13 +72,11 @@ pub struct Server {
 
 impl Server {
     /// Starts the machine. It needs separate namespaces.
-    #[must_use]
     pub fn boot() -> Self {
         Self::boot_by(Command::new("sh"), Ipv4Addr::LOCALHOST.into())
     }
 
     /// The same at the place of a machine of the test's [`Network`](crate::harness::Network), which must exist.
-    #[must_use]
     pub fn boot_in_network(machine: u8) -> Self {
         let mut shell = Command::new("nsenter");
         shell.arg(format!("--net=/run/netns/{}", namespace(machine)));
@@ -127,7 +125,6 @@ impl Server {
     }
 
     /// Where the test reaches the machine.
-    #[must_use]
     pub fn address(&self) -> IpAddr {
         self.address
     }
@@ -143,7 +140,6 @@ impl Server {
     }
 
     /// The process whose namespaces are the machine's.
-    #[must_use]
     pub fn first_process(&self) -> u32 {
         self.first
     }
@@ -157,7 +153,6 @@ impl Server {
     }
 
     /// Runs a line in a shell as root.
-    #[must_use]
     pub fn run(&self, line: &str) -> Output {
         Command::new("nsenter")
             .args(["--target", &self.first.to_string(), "--all", "--"])

@@ -22,7 +22,6 @@ impl Filter {
     /// Heartbeats fit, and mail does not.
     pub const SMALL_PACKETS: Self = Self::DropsAbove(1000);
 
-    #[must_use]
     pub fn fault(self) -> Fault {
         match self {
             Self::Refuses => Fault::LinkRefused,

@@ -60,7 +60,6 @@ pub struct Network {
 impl Network {
     /// # Panics
     /// The network cannot be created. It needs separate namespaces.
-    #[must_use]
     pub fn new(machines: u8) -> Self {
         must(
             "ip",
@@ -84,7 +83,6 @@ impl Network {
     }
 
     /// A network whose links can be made slow or lossy. They are good at first. The nodes use `wan_profile`.
-    #[must_use]
     pub fn with_relays(machines: u8, wan_profile: &'static str, seed: u64) -> Self {
         let mut network = Self::new(machines);
         let all: Vec<Link> = links(machines).collect();
@@ -141,7 +139,6 @@ impl Network {
     }
 
     /// The bytes between the nodes, if there are relays.
-    #[must_use]
     pub fn carried(&self) -> u64 {
         self.relays.as_ref().map_or(0, Relays::carried)
     }
@@ -309,7 +306,6 @@ impl Network {
     }
 
     /// The links that are cut.
-    #[must_use]
     pub fn cut_links(&self) -> &BTreeSet<Link> {
         &self.cut
     }
@@ -335,7 +331,6 @@ fn rule(what: &str, (from, to): Link) {
     );
 }
 
-#[must_use]
 pub(super) fn namespace(machine: u8) -> String {
     format!("machine{machine}")
 }
@@ -345,7 +340,6 @@ pub(super) fn line(machine: u8) -> String {
     format!("line{machine}")
 }
 
-#[must_use]
 pub(super) fn address(machine: u8) -> IpAddr {
     Ipv4Addr::new(10, 77, machine, 2).into()
 }
@@ -356,17 +350,14 @@ pub(super) fn node_at(ip: IpAddr) -> Option<String> {
     Some(format!("n{machine}"))
 }
 
-#[must_use]
 pub(super) fn smtp_address(machine: u8) -> SocketAddr {
     (address(machine), SMTP_PORT).into()
 }
 
-#[must_use]
 pub(super) fn flood_address(machine: u8) -> SocketAddr {
     (address(machine), FLOOD_PORT).into()
 }
 
-#[must_use]
 pub(super) fn cluster_address(machine: u8) -> SocketAddr {
     (address(machine), CLUSTER_PORT).into()
 }

@@ -61,7 +61,6 @@ fn is_free(port: u16) -> bool {
 }
 
 /// Listens at an address, also if a server of this process has just left it.
-#[must_use]
 pub fn listen(address: SocketAddr) -> TcpListener {
     let what = format!("{address} to be free");
     wait_for(&what, || match TcpListener::bind(address) {

@@ -37,7 +37,6 @@ struct Sessions {
 
 impl SmtpServer {
     /// `script_for` gets the address of each client, in the order of the connections.
-    #[must_use]
     pub fn start<S: Script>(
         address: SocketAddr,
         mut script_for: impl FnMut(IpAddr) -> S + Send + 'static,
@@ -62,7 +61,6 @@ impl SmtpServer {
     }
 
     /// How many connections the server has accepted.
-    #[must_use]
     pub fn connections(&self) -> usize {
         self.sessions.connections.lock().len()
     }

@@ -29,7 +29,6 @@ pub enum Ailment {
 }
 
 impl Ailment {
-    #[must_use]
     pub fn fault(self) -> Fault {
         match self {
             Self::FullDisk => Fault::DiskFull,

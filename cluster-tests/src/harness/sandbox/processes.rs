@@ -153,20 +153,17 @@ impl Sandbox {
 
     /// # Panics
     /// The node has no machine of its own.
-    #[must_use]
     pub fn machine(&self, name: &str) -> &Machine {
         let machine = self.node(name).machine.as_ref();
         machine.expect("a machine of its own")
     }
 
-    #[must_use]
     pub fn pid(&self, name: &str) -> u32 {
         let ours = self.ours.get(name).map(Child::id);
         ours.unwrap_or_else(|| self.node(name).pid)
     }
 
     /// The highest memory use of the process so far.
-    #[must_use]
     pub fn resident_bytes(&self, name: &str) -> u64 {
         let file = format!("/proc/{}/status", self.pid(name));
         let status = fs::read_to_string(file).unwrap_or_default();
@@ -178,7 +175,6 @@ impl Sandbox {
     }
 
     /// The memory limit of a node, or why there is none. `None`: no limit was requested.
-    #[must_use]
     pub fn memory(&self, name: &str) -> Option<&Result<Memory, String>> {
         self.memories.get(name)
     }
@@ -221,7 +217,6 @@ impl Sandbox {
     }
 
     /// Whether the node is stopped by a signal, its own or another.
-    #[must_use]
     pub fn is_halted(&self, name: &str) -> bool {
         state_of(Path::new(&format!("/proc/{}", self.pid(name)))).is_some_and(|state| state == "T")
     }
@@ -232,7 +227,6 @@ impl Sandbox {
         Some(how.code().unwrap_or(-1))
     }
 
-    #[must_use]
     pub fn log(&self, name: &str) -> String {
         fs::read_to_string(&self.node(name).log).unwrap_or_default()
     }

@@ -17,7 +17,6 @@ pub struct Unpacked {
 
 impl Unpacked {
     /// `tar` has packed the folder into `archive`.
-    #[must_use]
     pub fn from_archive(archive: &Path) -> Self {
         let folder = new_folder();
         let unpack = [
@@ -44,7 +43,6 @@ impl Unpacked {
         Self { folder }
     }
 
-    #[must_use]
     pub fn start(self, domain: &str, primary: SocketAddr) -> Sandbox {
         Sandbox::start_in(self.folder, &binary(), domain, primary, &[])
     }

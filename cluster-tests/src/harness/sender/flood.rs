@@ -61,7 +61,6 @@ struct State {
 impl Flood {
     /// Starts `silent` connections that stay as long as the node allows, and `of_each` clients of every other kind.
     /// They come back whenever the node disconnects them.
-    #[must_use]
     pub fn start(node: SocketAddr, domain: &str, silent: usize, of_each: usize) -> Self {
         let state = Arc::new(State::default());
         let mut pests = Vec::new();
@@ -91,12 +90,10 @@ impl Flood {
         Self { state, threads }
     }
 
-    #[must_use]
     pub fn connections(&self) -> u64 {
         self.state.connections.load(Ordering::Relaxed)
     }
 
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         self.state.bytes.load(Ordering::Relaxed)
     }

@@ -42,7 +42,6 @@ const SMALL_BYTES: u64 = 20_000;
 const LARGE_BYTES: u64 = 1_500_000;
 
 impl Letter {
-    #[must_use]
     pub fn new(seed: u64, number: u64, domains: &[&str]) -> Self {
         let mut random = Random::new(seed ^ number.wrapping_mul(0x9e37_79b9));
         let reverse_path = if random.one_in(8) {
@@ -115,7 +114,6 @@ impl Letter {
     }
 
     /// The message as one attempt sends it.
-    #[must_use]
     pub fn bytes(&self, attempt: AttemptId) -> Vec<u8> {
         let number = self.number;
         let subject = if self.is_spam { SPAM } else { "Letter" };

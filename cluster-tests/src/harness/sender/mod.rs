@@ -51,7 +51,6 @@ struct Errand {
 }
 
 impl Load {
-    #[must_use]
     pub fn new(
         nodes: Vec<(String, SocketAddr)>,
         domains: &[&'static str],
@@ -75,7 +74,6 @@ impl Load {
         self.is_varied.store(true, Ordering::Relaxed);
     }
 
-    #[must_use]
     pub fn letter(&self) -> Letter {
         Letter::new(
             self.seed,
@@ -85,7 +83,6 @@ impl Load {
     }
 
     /// The next attempt that will begin.
-    #[must_use]
     pub fn next_attempt(&self) -> AttemptId {
         AttemptId(self.next_attempt.load(Ordering::Relaxed))
     }
@@ -273,7 +270,6 @@ impl Session {
     }
 
     /// Sends the first half of a letter. `None` if the node refused it before.
-    #[must_use]
     pub fn begin(mut self, load: &Load, letter: &Letter) -> Option<Unfinished> {
         let attempt = AttemptId(load.next_attempt.fetch_add(1, Ordering::Relaxed));
         let text = letter.bytes(attempt);

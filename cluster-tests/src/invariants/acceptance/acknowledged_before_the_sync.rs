@@ -6,7 +6,6 @@ use std::collections::{HashMap, HashSet};
 use crate::history::{AttemptId, End, Event, Fault, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let acknowledged: HashMap<AttemptId, &[String]> = history
         .tries()

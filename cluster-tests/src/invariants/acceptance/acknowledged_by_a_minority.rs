@@ -8,7 +8,6 @@ use std::collections::{BTreeSet, HashMap};
 use crate::history::{AttemptId, Event, History, Stage};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let mut minority = BTreeSet::new();
     // Attempts that began at a node that has been in the minority since.

@@ -28,7 +28,6 @@ struct Stored {
     missing: BTreeMap<AttemptId, BTreeSet<String>>,
 }
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let tries: BTreeMap<AttemptId, &[String]> = history
         .events

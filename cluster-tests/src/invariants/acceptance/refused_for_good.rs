@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use crate::history::{Answer, End, Event, History, Try, domain_of};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let ghosts: BTreeSet<&str> = history
         .events

@@ -12,7 +12,6 @@ use crate::invariants::Verdict;
 /// With fewer messages between an attempt and its repeat, chance is no excuse: it is below 1 in 400 million.
 const MUCH_MAIL: usize = 1000;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let finalized = history.finalized();
     let passed = history.passed();

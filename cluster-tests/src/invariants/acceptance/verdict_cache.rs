@@ -30,7 +30,6 @@ pub struct Tally {
     pub unknown_while_away: usize,
 }
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let (tally, broken) = judged(history);
     let tried = tally.refused
@@ -41,7 +40,6 @@ pub fn check(history: &History) -> Verdict {
     Verdict::new(tried, broken)
 }
 
-#[must_use]
 pub fn tally(history: &History) -> Tally {
     judged(history).0
 }

@@ -6,7 +6,6 @@ use std::collections::HashSet;
 use crate::history::{AttemptId, End, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let mut arrived: HashSet<(AttemptId, &str)> = history
         .deliveries()

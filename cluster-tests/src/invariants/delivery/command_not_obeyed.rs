@@ -26,7 +26,6 @@ struct Ban<'a> {
     under_way: f64,
 }
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     Verdict::of_simulated_rule(history, check_within)
 }

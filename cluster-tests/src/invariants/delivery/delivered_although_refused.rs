@@ -9,7 +9,6 @@ use std::collections::HashSet;
 use crate::history::{AttemptId, End, Event, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let arrived: HashSet<AttemptId> = history
         .deliveries()

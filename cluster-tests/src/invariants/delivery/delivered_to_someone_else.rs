@@ -3,7 +3,6 @@
 use crate::history::History;
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let mut tried = 0;
     let mut strayed = Vec::new();

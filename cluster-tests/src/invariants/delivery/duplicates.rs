@@ -9,7 +9,6 @@ use std::collections::HashMap;
 use crate::history::History;
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let mut copies: HashMap<(u64, &str), usize> = HashMap::new();
     for (delivery, a_try) in history.deliveries_of_tries() {

@@ -10,7 +10,6 @@ use std::collections::{HashMap, HashSet};
 use crate::history::{Event, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let disturbances = history.disturbances();
     let finalized = history.promises_from();

@@ -15,7 +15,6 @@ const SLACK: f64 = 660.0;
 /// Seconds by which logged time may be ahead of what a sender has seen.
 const AHEAD: f64 = 2.0;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let tries = history.tries();
     let tries: BTreeMap<AttemptId, &Try<'_>> = tries.iter().map(|t| (t.attempt, t)).collect();

@@ -3,7 +3,6 @@
 use crate::history::History;
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let deliveries = history.deliveries_of_tries();
     let mut changed = Vec::new();

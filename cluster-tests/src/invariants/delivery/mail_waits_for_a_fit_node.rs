@@ -60,7 +60,6 @@ impl Faults<'_> {
     }
 }
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     Verdict::of_simulated_rule(history, check_within)
 }

@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use crate::history::{AttemptId, Course, Event, Fault, History, domain_of};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let courses = history.courses();
     let finalized = history.finalized();

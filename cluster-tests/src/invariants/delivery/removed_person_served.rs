@@ -7,7 +7,6 @@ use std::collections::HashSet;
 use crate::history::{Event, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let mut removed = HashSet::new();
     let mut tried = 0;

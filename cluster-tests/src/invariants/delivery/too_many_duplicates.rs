@@ -15,7 +15,6 @@ pub const MESSAGES_MAX: usize = 10 + 64;
 /// The primary, the node, and the number of the stint.
 type Stint<'a> = (&'a str, &'a str, usize);
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let finalized = history.finalized();
     let mut stints: HashMap<(&str, &str), usize> = HashMap::new();

@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use crate::history::{AttemptId, End, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let tries = history.tries();
     let handed_over: HashSet<AttemptId> = tries

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use crate::history::{Event, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let mut tried = 0;
     let mut broken = Vec::new();

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use crate::history::{Event, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     // For each cluster and entry: the nodes with each hash.
     let mut hashes: BTreeMap<(usize, u64), BTreeMap<&str, Vec<&str>>> = BTreeMap::new();

@@ -14,7 +14,6 @@ use std::collections::{HashMap, HashSet};
 use crate::history::{AttemptId, Event, History};
 use crate::invariants::Verdict;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let disturbances = history.disturbances();
     let mut tried = 0;

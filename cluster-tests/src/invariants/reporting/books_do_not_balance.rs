@@ -18,7 +18,6 @@ use crate::invariants::Verdict;
 /// How long failed mail is kept and listed.
 const KEPT: f64 = 7.0 * DAY;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let readings: Vec<(f64, &Books)> = history
         .dated()

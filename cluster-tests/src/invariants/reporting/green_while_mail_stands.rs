@@ -11,7 +11,6 @@ const RECOVERED: f64 = 5.0;
 /// An attempt that begins within so many seconds after a 451 belongs to the same wait.
 const RETRIED: f64 = 2.0;
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     Verdict::of_simulated_rule(history, check_within)
 }

@@ -37,7 +37,6 @@ impl<'a> Trouble<'a> {
     }
 }
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     if !history
         .events

@@ -16,7 +16,6 @@ const RECORDED: f64 = 5.0;
 /// A node with one of these stores nothing. A killed one is left out, because it may have been replaced.
 const DISABLING: [Fault; 2] = [Fault::Pause, Fault::DiskHangs];
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let mut unfit = rejections(history);
     let mut open = BTreeMap::new();

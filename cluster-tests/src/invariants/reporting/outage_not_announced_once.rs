@@ -15,7 +15,6 @@ const REPEAT_FACTOR: f64 = 12.0;
 const DOWN: &str = "server.down";
 const BACK: &str = "server.back";
 
-#[must_use]
 pub fn check(history: &History) -> Verdict {
     let mut tried = 0;
     let mut broken = Vec::new();

@@ -57,7 +57,6 @@ fn unpacked() -> PathBuf {
 }
 
 /// Where `ops/set-up stories` puts what it fetches.
-#[must_use]
 pub fn cache() -> PathBuf {
     let folder = |name| std::env::var_os(name).filter(|folder| !folder.is_empty());
     let cache = match folder("XDG_CACHE_HOME") {
@@ -198,7 +197,6 @@ pub struct Delivered(String);
 
 impl Delivered {
     /// The value of the first header field with this name, on one line. Empty: there is none.
-    #[must_use]
     pub fn field(&self, name: &str) -> String {
         let (header, _) = self.0.split_once("\n\n").unwrap_or((&self.0, ""));
         let header = header.replace("\n\t", " ").replace("\n ", " ");
@@ -208,12 +206,10 @@ impl Delivered {
     }
 
     /// The whole message, with the lines joined that quoted-printable has broken.
-    #[must_use]
     pub fn text(&self) -> String {
         self.0.replace("=\n", "").replace("=3D", "=")
     }
 
-    #[must_use]
     pub fn subject(&self) -> String {
         self.field("Subject")
     }

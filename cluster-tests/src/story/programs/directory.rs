@@ -23,13 +23,11 @@ impl Directory {
     pub const LOGIN: (&str, &str) = ("cn=backup,dc=example,dc=test", "directory secret");
 
     /// A running directory with these entries below `dc=example,dc=test`, as LDIF.
-    #[must_use]
     pub fn start(entries: &str) -> Self {
         Self::start_with("", entries)
     }
 
     /// The same, with a further line for slapd.conf.
-    #[must_use]
     pub fn start_with(setting: &str, entries: &str) -> Self {
         let folder = folder("slapd");
         let certificate = Certificate::make(folder.path(), "dc.example.test", None);
@@ -88,7 +86,6 @@ impl Directory {
     }
 
     /// For `ldap` or `ldaps`.
-    #[must_use]
     pub fn url(&self, scheme: &str) -> String {
         format!(
             "{scheme}://{}/dc=example,dc=test",
@@ -96,7 +93,6 @@ impl Directory {
         )
     }
 
-    #[must_use]
     pub fn pin(&self) -> String {
         self.certificate.pin()
     }

@@ -19,7 +19,6 @@ pub struct Exim {
 
 impl Exim {
     /// A server that refuses all recipients except `user`.
-    #[must_use]
     pub fn with_mailbox(user: &str) -> Self {
         let folder = folder("exim");
         let (name, domain) = user.split_once('@').expect("an address");
@@ -90,7 +89,6 @@ plain:
         fs::write(file, settings + &login).expect("exim.conf");
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -111,7 +109,6 @@ plain:
     }
 
     /// The messages in the mailbox.
-    #[must_use]
     pub fn messages(&self) -> Vec<Delivered> {
         messages_in(&self.folder.path().join("mail"))
     }

@@ -24,7 +24,6 @@ pub struct Haproxy {
 
 impl Haproxy {
     /// Starts it with these sections, and waits until it listens at all these addresses.
-    #[must_use]
     pub fn start(sections: &str, listens: &[SocketAddr]) -> Self {
         let folder = folder("haproxy");
         let file = folder.path().join("haproxy.cfg");

@@ -48,7 +48,6 @@ impl Issuers {
     pub const SECRET: &str = "Quince~8+pear/plum:%";
 
     /// Each tenant has a name, and the redirect URI of its one client.
-    #[must_use]
     pub fn start(tenants: &[(&str, String)]) -> Self {
         let packages = cache().join("oidc-provider");
         assert!(
@@ -82,7 +81,6 @@ impl Issuers {
         }
     }
 
-    #[must_use]
     pub fn url(&self, tenant: &str) -> String {
         format!("{}/{tenant}", self.origin)
     }

@@ -26,7 +26,6 @@ pub struct Pebble {
 
 impl Pebble {
     /// It looks names up at `dns`, and checks them at `http_port`. Its certificates are valid for `life`.
-    #[must_use]
     pub fn start(address: SocketAddr, dns: SocketAddr, http_port: u16, life: Duration) -> Self {
         let folder = folder("pebble");
         let [authority, key, file] =
@@ -56,13 +55,11 @@ impl Pebble {
         }
     }
 
-    #[must_use]
     pub fn directory(&self, host: &str) -> String {
         format!("https://{host}:{}/dir", self.port)
     }
 
     /// The root of the certificates that it issues, as PEM.
-    #[must_use]
     pub fn root(&self) -> String {
         let url = format!("https://localhost:{}/roots/0", self.management_port);
         curl(&["--cacert", &self.authority, &url]).expect("Pebble's root")

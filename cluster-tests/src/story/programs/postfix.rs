@@ -43,7 +43,6 @@ pub struct Postfix {
 
 impl Postfix {
     /// A server with more lines for main.cf.
-    #[must_use]
     pub fn new(settings: &str) -> Self {
         let folder = folder("postfix");
         let at = |name: &str| folder.path().join(name);
@@ -74,7 +73,6 @@ impl Postfix {
     }
 
     /// A customer's server with one mailbox, and more lines for main.cf.
-    #[must_use]
     pub fn with_mailbox(user: &str, settings: &str) -> Self {
         let (_, domain) = user.split_once('@').expect("an address");
         Self::new(&format!(
@@ -88,7 +86,6 @@ impl Postfix {
         ))
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -116,7 +113,6 @@ impl Postfix {
     }
 
     /// The folder with its configuration.
-    #[must_use]
     pub fn etc(&self) -> PathBuf {
         self.folder.path().join("etc")
     }
@@ -143,13 +139,11 @@ impl Postfix {
         self.command("postmap", &[&format!("hash:{}", file.display())]);
     }
 
-    #[must_use]
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
 
     /// The messages in the mailbox.
-    #[must_use]
     pub fn messages(&self) -> Vec<Delivered> {
         messages_in(&self.folder.path().join("mail"))
     }

@@ -20,7 +20,6 @@ pub struct Prometheus {
 
 impl Prometheus {
     /// Has `promtool` check the shipped files, and starts with copies of them that have passed `change`.
-    #[must_use]
     pub fn start(change: impl Fn(&str) -> String) -> Self {
         let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../ops/alerts");
         let settings = format!("{shipped}/prometheus.yml");

@@ -41,7 +41,6 @@ pub struct Rspamd {
 impl Rspamd {
     /// Starts rspamd as Debian configures it, behind a backup MX: it takes a message's client from the `Received` field
     /// of a node, and refuses what the owner of the sender's domain asks to reject.
-    #[must_use]
     pub fn start(dns: SocketAddr) -> Self {
         let folder = folder("rspamd");
         let port = || SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
@@ -96,7 +95,6 @@ impl Rspamd {
 
     /// What rspamd finds in a message that a server has received from 203.0.113.7: `R_DKIM_ALLOW`, `R_DKIM_NA`,
     /// `R_DKIM_REJECT`, `DMARC_POLICY_ALLOW`, `DMARC_POLICY_REJECT` and others.
-    #[must_use]
     pub fn symbols(&self, message: &Received) -> BTreeSet<String> {
         let Received { from, text, .. } = message;
         let request = format!(
@@ -115,12 +113,10 @@ impl Rspamd {
         symbols.keys().cloned().collect()
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    #[must_use]
     pub fn milter(&self) -> SocketAddr {
         self.milter
     }

@@ -23,14 +23,12 @@ pub struct SignedZone {
 
 impl SignedZone {
     /// `records` are lines of a zone file. Each pair in `forged` replaces a text after the zone was signed.
-    #[must_use]
     pub fn start(records: &str, forged: &[(&str, &str)]) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         Self::start_at(&[address], records, forged)
     }
 
     /// The same at these addresses.
-    #[must_use]
     pub fn start_at(addresses: &[SocketAddr], records: &str, forged: &[(&str, &str)]) -> Self {
         let folder = folder("unbound");
         let at = folder.path().display().to_string();
@@ -75,7 +73,6 @@ auth-zone:
         }
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

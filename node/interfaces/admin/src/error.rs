@@ -46,7 +46,6 @@ pub(crate) fn status_with(code: Code, error: &Error) -> Status {
 }
 
 /// What has happened, and a line `fix: …` with what to type.
-#[must_use]
 pub fn text_for_operators(error: &Error) -> String {
     error.for_operators().text()
 }

@@ -159,7 +159,6 @@ impl Failure {
         failure.exit(exit)
     }
 
-    #[must_use]
     pub(crate) fn why(&self) -> &str {
         &self.why
     }

@@ -45,7 +45,6 @@ impl Faults {
         fault.filter(|fault| Instant::now() < fault.until)
     }
 
-    #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.now().is_some_and(|fault| fault.disk_is_full)
     }

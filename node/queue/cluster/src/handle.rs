@@ -197,7 +197,6 @@ impl Replica {
 
     /// The cluster's time, as far as this node knows it. It decides when a lease or a receive session ends, because
     /// this node's own clock may be wrong.
-    #[must_use]
     pub fn time(&self) -> Timestamp {
         self.0.peers.clock.time()
     }
@@ -205,19 +204,16 @@ impl Replica {
     /// The time for ids, and for the age of what the ledger has: this node's clock, unless the log is far ahead of it.
     /// The log is ahead after fast clocks were corrected. [`Self::time`] alone would not do, because it is old on a node
     /// that catches up.
-    #[must_use]
     pub fn ledger_now(&self) -> Timestamp {
         self.0.peers.clock.ledger_now()
     }
 
     /// An id for a message, an import or a drill. The ledger refuses or forgets ids that look old by logged time.
-    #[must_use]
     pub fn new_id(&self) -> MessageId {
         MessageId::new(self.ledger_now(), crate::random_id())
     }
 
     /// A consistent view of what this node has applied. It may lag behind the leader.
-    #[must_use]
     pub fn view(&self) -> View {
         self.0.store.view()
     }
@@ -228,24 +224,20 @@ impl Replica {
     }
 
     /// The wanted effects from now on. They are hints: at the start and after `Lagged`, scan the state.
-    #[must_use]
     pub fn effects(&self, is_wanted: fn(&Effect) -> bool) -> broadcast::Receiver<Effect> {
         self.0.effects.subscribe(is_wanted)
     }
 
-    #[must_use]
     pub fn me(&self) -> &Member {
         &self.0.me
     }
 
-    #[must_use]
     pub fn cluster_id(&self) -> [u8; 16] {
         self.0.identity.cluster_id
     }
 
     /// The members of the ledger with their current names and addresses. This node's are in its configuration.
     /// Other members may have announced theirs before the ledger has them.
-    #[must_use]
     pub fn members(&self) -> Vec<Member> {
         let members = self.recorded_members().into_iter();
         let now = members.map(|member| {
@@ -264,7 +256,6 @@ impl Replica {
     }
 
     /// The cluster's feature level, as far as this node has applied the log.
-    #[must_use]
     pub fn level(&self) -> u32 {
         let recorded = self.read_or_stop("the feature level", |view| query::recorded_level(view));
         // The first entry sets the level. This node may be about to propose it.
@@ -286,7 +277,6 @@ impl Replica {
 
     /// Whether a quorum can be reached: this node heard from a leader recently, or this node is the leader and a
     /// quorum answers it.
-    #[must_use]
     pub fn has_quorum(&self) -> bool {
         let silence_max = self.0.profile.leader_silence_max() * 2;
         self.term_heard_within(silence_max).is_some()
@@ -338,7 +328,6 @@ impl Replica {
     }
 
     /// The leader, as far as this node knows.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let leader = self.0.raft.metrics().borrow_watched().current_leader;
         leader.map(NodeId)
@@ -352,12 +341,10 @@ impl Replica {
         self.0.peers.addresses.learn(node, address);
     }
 
-    #[must_use]
     pub fn durable_copies(&self, message: MessageId) -> Copies {
         self.0.bodies.durable_copies(message)
     }
 
-    #[must_use]
     pub fn bodies(&self) -> &Bodies {
         &self.0.bodies
     }
@@ -368,38 +355,32 @@ impl Replica {
     }
 
     /// Whether the data directory's disk is nearly full. Then the node accepts no new mail, but delivery continues.
-    #[must_use]
     pub fn disk_low(&self) -> bool {
         self.0.disk_space.is_low() || self.0.faults.disk_is_full()
     }
 
     /// The bytes of this node's disk that mail does not need. `None`: existing temporary files must go too.
-    #[must_use]
     pub fn disk_spare(&self) -> Option<u64> {
         let free_min = self.0.disk.free_min.load(Ordering::Relaxed);
         disk_space::spare(self.0.disk.free(), free_min)
     }
 
     /// Whether new mail can be accepted: this node and a quorum have disk space for it.
-    #[must_use]
     pub fn has_room(&self) -> bool {
         !self.disk_low() && !self.is_quorum_full()
     }
 
     /// While the disks of a quorum are close to their limit, a domain that stores more bytes than this gets no new
     /// mail, and sends none.
-    #[must_use]
     pub fn disk_share(&self) -> Option<u64> {
         self.0.disk_space.share()
     }
 
     /// Whether so many disks are nearly full that no node accepts mail.
-    #[must_use]
     pub fn is_quorum_full(&self) -> bool {
         self.0.disk_space.is_quorum_full()
     }
 
-    #[must_use]
     pub fn faults(&self) -> &Arc<Faults> {
         &self.0.faults
     }
@@ -442,7 +423,6 @@ impl Replica {
         let _sender_gone = retiring.wait_for(|retiring| *retiring).await;
     }
 
-    #[must_use]
     pub fn is_retiring(&self) -> bool {
         *self.0.phase.retiring.borrow()
     }
@@ -461,14 +441,12 @@ impl Replica {
     }
 
     /// When this node's certificate in the cluster expires.
-    #[must_use]
     pub fn certificate_ends(&self) -> Timestamp {
         let ends = authority::expires(&self.0.credentials.now().certificate).unwrap_or(0);
         Timestamp(u64::try_from(ends).unwrap_or(0).saturating_mul(1000))
     }
 
     /// The TLS settings of the listener for remote operators.
-    #[must_use]
     pub fn operator_tls(&self) -> ClusterServer {
         self.0.credentials.people()
     }

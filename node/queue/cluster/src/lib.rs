@@ -130,7 +130,6 @@ pub enum StartError {
 }
 
 /// The random part of a message id.
-#[must_use]
 pub fn random_id() -> u128 {
     u128::from_be_bytes(random())
 }

@@ -104,7 +104,6 @@ pub(crate) fn remove_damaged_bodies(data_dir: &Path) {
 }
 
 /// Whether a data directory has the databases of a node.
-#[must_use]
 pub fn is_there(data_dir: &Path) -> bool {
     ["ledger", "bodies"]
         .iter()

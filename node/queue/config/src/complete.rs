@@ -17,7 +17,6 @@ const COLLECTOR_PORT: u16 = 4317;
 
 impl Config {
     /// The portal's URL, without a final slash. `None`: this node has neither `portal.url` nor `portal.listen`.
-    #[must_use]
     pub fn portal_url(&self) -> Option<String> {
         if let Some(url) = &self.portal.url {
             return Some(url.trim_end_matches('/').to_owned());
@@ -30,7 +29,6 @@ impl Config {
     }
 
     /// Whether the DNS can know this cluster's names. Those of a sandbox are in no public zone.
-    #[must_use]
     pub fn has_zone(&self) -> bool {
         self.sandbox_clock.is_none() || !self.dns.servers.is_empty()
     }

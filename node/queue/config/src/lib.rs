@@ -141,7 +141,6 @@ impl Config {
         Ok(config)
     }
 
-    #[must_use]
     pub fn admin_socket(&self) -> PathBuf {
         self.admin
             .socket
@@ -150,7 +149,6 @@ impl Config {
     }
 
     /// Settings that are valid, but perhaps not what the operator wants.
-    #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let listen = self.smtp.listen.first();
         let unreachable =

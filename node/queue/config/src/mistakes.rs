@@ -179,7 +179,6 @@ pub(super) fn unknown_key(message: &str) -> Option<(&str, Vec<&str>)> {
 }
 
 /// The key that is most similar to `word`, if it is similar enough for a typing error.
-#[must_use]
 pub fn nearest<'a>(word: &str, keys: &[&'a str]) -> Option<&'a str> {
     keys.iter()
         .map(|key| (strsim::osa_distance(word, key), *key))

@@ -4,7 +4,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 /// A size in bytes: `500MB`, `10 GB`, `1.5GB`, `64 MiB`. The unit may be left out.
-#[must_use]
 pub fn bytes(text: &str) -> Option<u64> {
     let (number, unit) = number_and_unit(text)?;
     number.times(match unit.to_ascii_lowercase().as_str() {
@@ -32,7 +31,6 @@ pub enum NoSpan {
 
 impl NoSpan {
     /// What to write instead. `otherwise` is the caller's text for [`Self::Other`].
-    #[must_use]
     pub fn or(&self, otherwise: &str) -> String {
         match self {
             Self::Ambiguous(number) => format!(
@@ -101,7 +99,6 @@ fn unit_ms(unit: &str) -> Result<u64, NoSpan> {
 }
 
 /// An address with a port. One of the two may be left out: `0.0.0.0`, `[::]:25`, `:25`, `localhost`.
-#[must_use]
 pub fn address(text: &str, port: u16) -> Option<SocketAddr> {
     let text = text.trim();
     if let Ok(address) = text.parse() {
@@ -123,7 +120,6 @@ pub fn address(text: &str, port: u16) -> Option<SocketAddr> {
 }
 
 /// `host:port`. Adds `port` if the text has none.
-#[must_use]
 pub fn with_port(text: &str, port: u16) -> String {
     let text = text.trim();
     if let Some(ip) = ip(text) {

@@ -67,7 +67,6 @@ impl fmt::Display for Change {
 }
 
 /// Compares the settings in force with a file that was just read. The changes are sorted by key.
-#[must_use]
 pub fn difference(old: &Config, new: &Config) -> Vec<Change> {
     let reloaded = flat(&old.reloaded(new));
     let (shown_old, shown_new) = (flat(&old.redacted()), flat(&new.redacted()));

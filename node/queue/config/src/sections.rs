@@ -323,7 +323,6 @@ pub enum LogLevel {
 }
 
 impl LogLevel {
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         self.into()
     }

@@ -54,7 +54,6 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    #[must_use]
     pub fn new(replica: holdfast_cluster::Replica, sources: Sources) -> Self {
         let fault_injector = FaultInjector::new(replica.me().id, replica.faults().clone());
         let activity = Arc::new(Activity::default());

@@ -111,13 +111,11 @@ impl FaultInjector {
             .filter(|failure| failure.is_on())
     }
 
-    #[must_use]
     pub fn is_on(&self, drill: MessageId) -> bool {
         self.failure().is_some_and(|failure| failure.drill == drill)
     }
 
     /// Whether the failure of `drill` is over at this node: it was ended, or not renewed.
-    #[must_use]
     pub fn is_done_with(&self, drill: MessageId) -> bool {
         let ended = self.ended.lock();
         let failure = self.failure.borrow().clone();
@@ -125,14 +123,12 @@ impl FaultInjector {
             || failure.is_some_and(|failure| failure.drill == drill && !failure.is_on())
     }
 
-    #[must_use]
     pub fn pretends(&self) -> bool {
         self.failure()
             .is_some_and(|failure| failure.nodes.contains(&self.me))
     }
 
     /// Whether this node pretends to be lost.
-    #[must_use]
     pub fn is_dead(&self) -> bool {
         self.failure().is_some_and(|failure| failure.kills(self.me))
     }
@@ -151,14 +147,12 @@ impl FaultInjector {
     }
 
     /// Whether the sink for canaries pretends to be down.
-    #[must_use]
     pub fn primary_is_down(&self) -> bool {
         self.failure()
             .is_some_and(|failure| failure.kind == DrillKind::PrimaryOutage)
     }
 
     /// Whether the server for canaries refuses this node.
-    #[must_use]
     pub fn is_blocked(&self) -> bool {
         self.failure().is_some_and(|failure| {
             failure.kind == DrillKind::NodeBlocked && failure.nodes.contains(&self.me)
@@ -228,7 +222,6 @@ impl FaultInjector {
         let _set_before = self.sink.set(sink);
     }
 
-    #[must_use]
     pub fn sink(&self) -> Option<SocketAddr> {
         self.sink.get().copied()
     }

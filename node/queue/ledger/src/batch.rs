@@ -16,7 +16,6 @@ pub struct Batch {
 }
 
 impl Batch {
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         proto::Batch {
             at_ms: self.at.0,
@@ -39,7 +38,6 @@ impl Batch {
 }
 
 impl Command {
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let verb = Some(self.to_wire());
         proto::Command { verb }.encode_to_vec()

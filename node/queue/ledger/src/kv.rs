@@ -88,19 +88,16 @@ pub struct Metered<'a> {
 }
 
 impl<'a> Metered<'a> {
-    #[must_use]
     pub fn new(kv: &'a dyn KvRead) -> Self {
         let bytes = Cell::new(0);
         Self { kv, bytes }
     }
 
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes.get()
     }
 
     /// Whether the batch has reached [`BATCH_BYTES`].
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.bytes() >= BATCH_BYTES
     }
@@ -144,7 +141,6 @@ pub struct MemoryKv {
 }
 
 impl MemoryKv {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

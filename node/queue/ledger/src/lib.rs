@@ -140,12 +140,10 @@ pub struct Seq(pub u64);
 
 impl Seq {
     /// 48 bits of index are enough for eight centuries with ten thousand entries per second.
-    #[must_use]
     pub fn new(index: u64, position: u16) -> Self {
         Self(index << 16 | u64::from(position))
     }
 
-    #[must_use]
     pub fn index(self) -> u64 {
         self.0 >> 16
     }

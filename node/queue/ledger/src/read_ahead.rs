@@ -33,7 +33,6 @@ struct Loaded {
 }
 
 impl<'a> ReadAhead<'a> {
-    #[must_use]
     pub fn new(kv: &'a dyn KvRead) -> Self {
         let page = RefCell::default();
         Self { kv, page }

@@ -79,7 +79,6 @@ macro_rules! refusals {
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
             /// The text without advice for the command line, for the portal and the API.
-            #[must_use]
             pub fn what(self) -> &'static str {
                 match self {
                     $(Self::$name => concat!($what $(, "; nothing was changed" $(, "; ", $rest)?)?),)*
@@ -87,7 +86,6 @@ macro_rules! refusals {
             }
 
             /// Like [`Self::what`], for a page that says by itself that nothing was changed.
-            #[must_use]
             pub fn brief(self) -> &'static str {
                 match self {
                     $(Self::$name => concat!($what $($(, "; ", $rest)?)?),)*
@@ -268,7 +266,6 @@ refusals! {
 }
 
 impl Reply {
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         use proto::reply::Answer;
         let answer = match self {
@@ -353,7 +350,6 @@ impl Reply {
 }
 
 impl Replies {
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         proto::Replies {
             replies: self.0.iter().map(|reply| reply.encode().into()).collect(),

@@ -99,24 +99,20 @@ impl Address {
         })
     }
 
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.raw
     }
 
     /// The local part as received, quotes and all.
-    #[must_use]
     pub fn local(&self) -> &str {
         &self.raw[..self.at.unwrap_or(self.raw.len())]
     }
 
-    #[must_use]
     pub fn domain(&self) -> Option<&Domain> {
         self.domain.as_ref()
     }
 
     /// The address for people to read, with its domain in U-labels.
-    #[must_use]
     pub fn to_unicode(&self) -> Cow<'_, str> {
         to_unicode(&self.raw)
     }
@@ -132,7 +128,6 @@ impl Address {
 
     /// Whether the length and the dots of the local part follow RFC 5321 (sections 4.5.3.1.1 and 4.1.2), as
     /// versions up to feature level 3 require.
-    #[must_use]
     pub fn is_strict(&self) -> bool {
         let local = self.local();
         // An atom contains no quote, so a local part that begins with one is a quoted string.
@@ -143,7 +138,6 @@ impl Address {
 
 impl ReversePath {
     /// The mailbox without brackets; empty for `<>`.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         match self {
             Self::Null => "",
@@ -206,12 +200,10 @@ impl Domain {
         Ok(Self(folded.into()))
     }
 
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    #[must_use]
     pub fn is_literal(&self) -> bool {
         self.0.starts_with('[')
     }
@@ -223,14 +215,12 @@ impl Domain {
     }
 
     /// The name in U-labels, for pages and terminals. [`Self::parse`] reads it back.
-    #[must_use]
     pub fn to_unicode(&self) -> Cow<'_, str> {
         to_unicode(&self.0)
     }
 }
 
 /// Converts the domain of a domain name or address to U-labels. Returns any other text unchanged.
-#[must_use]
 pub fn to_unicode(text: &str) -> Cow<'_, str> {
     let (before, name) = text.split_at(text.rfind('@').map_or(0, |at| at + 1));
     // The conversion needs quadratic time, and a longer text is no domain.
@@ -248,7 +238,6 @@ pub fn to_unicode(text: &str) -> Cow<'_, str> {
 }
 
 /// Whether `text` contains `part`, in any case, with domains in A-labels or U-labels.
-#[must_use]
 pub fn has_part(text: &str, part: &str) -> bool {
     let (text, part) = (text.to_lowercase(), part.to_lowercase());
     text.contains(&part) || to_unicode(&text).contains(&*to_unicode(&part))

@@ -20,7 +20,6 @@ impl Advised {
     }
 
     /// Both parts as one text, for a log, a peer or a gRPC status. [`crate::released::advised`] reads it back.
-    #[must_use]
     pub fn text(&self) -> String {
         match &self.fix {
             Some(fix) => format!("{}{FIX_SEPARATOR}{fix}", self.why),

@@ -51,7 +51,6 @@ pub struct Writer {
 impl Envelope {
     /// The envelope of a message that no client sent: from the null reverse-path, received at the time in its id, and
     /// without anything that a client can ask for.
-    #[must_use]
     pub fn new(body: BodyRef, recipients: Vec<Recipient>) -> Self {
         Self {
             id: body.id,
@@ -74,32 +73,27 @@ impl Envelope {
     }
 
     /// What is known about the sender. One that was not checked counts as proven.
-    #[must_use]
     pub fn proof(&self) -> Proof {
         let checked = self.authentication.as_ref();
         checked.map_or(Proof::Proven, |it| it.proof)
     }
 
     /// Whether a node has written the message itself. No client can send one like it.
-    #[must_use]
     pub fn is_from_a_node(&self) -> bool {
         self.reverse_path == ReversePath::Null && self.client.is_empty() && !self.helo.is_empty()
     }
 
     /// Whether the client logged in to send the message.
-    #[must_use]
     pub fn is_submitted(&self) -> bool {
         self.authentication == Some(Authentication::by_login())
     }
 
     /// The header fields that go before the content when the message leaves.
-    #[must_use]
     pub fn added_fields(&self) -> String {
         let results = self.authentication.as_ref().map(Authentication::fields);
         results.unwrap_or_default() + self.signature.as_deref().unwrap_or_default()
     }
 
-    #[must_use]
     pub fn domains(&self) -> BTreeSet<Domain> {
         self.recipients
             .iter()
@@ -135,7 +129,6 @@ pub struct Authentication {
 
 impl Authentication {
     /// The result for a submitted message, whose sender is proven by the login alone.
-    #[must_use]
     pub fn by_login() -> Self {
         Self {
             proof: Proof::Proven,
@@ -165,7 +158,6 @@ pub struct Recipient {
 }
 
 impl Recipient {
-    #[must_use]
     pub fn new(address: Address) -> Self {
         Self {
             address,

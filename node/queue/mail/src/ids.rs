@@ -26,24 +26,20 @@ const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 impl MessageId {
     /// Makes the id of a message that began to arrive `at`. `random` must come from a cryptographic source, because
     /// two nodes choose ids without asking each other.
-    #[must_use]
     pub fn new(at: Timestamp, random: u128) -> Self {
         Self((u128::from(at.0) << 80) | (random & ((1 << 80) - 1)))
     }
 
     /// When the message began to arrive, by the clock of the node that received it.
-    #[must_use]
     pub fn at(self) -> Timestamp {
         Timestamp((self.0 >> 80) as u64)
     }
 
-    #[must_use]
     pub fn to_bytes(self) -> [u8; 16] {
         self.0.to_be_bytes()
     }
 
     /// `None` unless `bytes` is 16 long.
-    #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         Some(Self(u128::from_be_bytes(bytes.try_into().ok()?)))
     }

@@ -6,7 +6,6 @@
 
 /// Whether this process has the bug `name`.
 #[cfg(not(feature = "mutants"))]
-#[must_use]
 #[inline(always)]
 pub const fn mutant(_name: &str) -> bool {
     false
@@ -14,7 +13,6 @@ pub const fn mutant(_name: &str) -> bool {
 
 /// Whether this process has the bug `name`.
 #[cfg(feature = "mutants")]
-#[must_use]
 pub fn mutant(name: &str) -> bool {
     static CHOSEN: std::sync::LazyLock<Option<String>> =
         std::sync::LazyLock::new(|| std::env::var("HOLDFAST_MUTANT").ok());

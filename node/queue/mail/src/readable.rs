@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 /// `1 message`, `2,031 messages`, `2 bodies`.
-#[must_use]
 pub fn count(number: u64, noun: &str) -> String {
     let number_text = grouped(number);
     match noun.strip_suffix('y') {
@@ -14,14 +13,12 @@ pub fn count(number: u64, noun: &str) -> String {
 }
 
 /// `1 message is`, `2,031 messages are`.
-#[must_use]
 pub fn count_is(number: u64, noun: &str) -> String {
     let verb = if number == 1 { "is" } else { "are" };
     format!("{} {verb}", count(number, noun))
 }
 
 /// `2,031`
-#[must_use]
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::new();
@@ -54,7 +51,6 @@ fn units(time: Duration) -> impl Iterator<Item = (u64, &'static str, &'static st
 }
 
 /// `5d`, `2h14m`: the two largest units, as operators type them.
-#[must_use]
 pub fn span(time: Duration) -> String {
     if time.as_secs() == 0 {
         return "0s".to_owned();
@@ -66,7 +62,6 @@ pub fn span(time: Duration) -> String {
 }
 
 /// `1d12h30s`: exact to the millisecond, for a setting that is read back.
-#[must_use]
 pub fn exact_span(time: Duration) -> String {
     let named = units(time).filter(|(number, ..)| *number > 0);
     let text: String = named
@@ -80,7 +75,6 @@ pub fn exact_span(time: Duration) -> String {
 }
 
 /// `5 days`, `2 hours 14 minutes`: the two largest units, for customers and senders. From a minute on, without seconds.
-#[must_use]
 pub fn span_in_words(time: Duration) -> String {
     if time.as_secs() < 60 {
         return count(time.as_secs(), "second");
@@ -93,7 +87,6 @@ pub fn span_in_words(time: Duration) -> String {
 }
 
 /// `999 B`, `1.2 kB`, `41 MB`: decimal units, as disks and mail limits are sold.
-#[must_use]
 pub fn bytes(number: u64) -> String {
     const UNITS: [&str; 5] = ["kB", "MB", "GB", "TB", "PB"];
     if number < 1000 {
@@ -110,7 +103,6 @@ pub fn bytes(number: u64) -> String {
 }
 
 /// `1.5 GB`: exact to the byte and with two decimals at most, for a setting that is read back.
-#[must_use]
 pub fn exact_bytes(bytes: u64) -> String {
     const UNITS: [(u64, &str); 4] = [
         (1_000_000_000_000, "TB"),

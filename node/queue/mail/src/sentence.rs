@@ -20,12 +20,10 @@ pub enum Part {
 }
 
 impl Sentence {
-    #[must_use]
     pub fn parts(&self) -> &[Part] {
         &self.0
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

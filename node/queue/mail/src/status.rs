@@ -12,7 +12,6 @@ pub struct Status {
 }
 
 impl Status {
-    #[must_use]
     pub const fn new(class: u8, subject: u16, detail: u16) -> Self {
         Self {
             class,
@@ -23,7 +22,6 @@ impl Status {
 
     /// Reads `class.subject.detail` from the start of a reply's text; the numbers have at most
     /// three digits (RFC 3463 section 2).
-    #[must_use]
     pub fn leading(text: &str) -> Option<Self> {
         let word = text.split(' ').next()?;
         let mut parts = word.split('.');

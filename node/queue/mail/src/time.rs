@@ -19,7 +19,6 @@ impl Timestamp {
     pub const CALENDAR_END: Self = Self(253_402_300_799_999);
 
     /// The beginning of a day in UTC, but not before 1970.
-    #[must_use]
     pub fn from_date(date: Date) -> Self {
         let millis = DateTime::from(date).duration_since(EPOCH).as_millis();
         Self(u64::try_from(millis).unwrap_or(0))
@@ -43,31 +42,26 @@ impl Timestamp {
     }
 
     /// The time since `earlier`. Zero if `earlier` is later.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
 
     /// The date and the time of day, in UTC.
-    #[must_use]
     pub fn civil(self) -> DateTime {
         EPOCH.saturating_add(Duration::from_millis(self.min(Self::CALENDAR_END).0))
     }
 
     /// `2026-11-23 04:20 UTC`, for people to read.
-    #[must_use]
     pub fn minute(self) -> String {
         self.civil().strftime("%Y-%m-%d %H:%M UTC").to_string()
     }
 
     /// `2026-11-23T04:20:11Z`: RFC 3339, for programs to read.
-    #[must_use]
     pub fn rfc3339(self) -> String {
         self.civil().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
     }
 
     /// The date and time of RFC 5322 section 3.3, in UTC: `Mon, 23 Nov 2026 04:20:11 +0000`.
-    #[must_use]
     pub fn rfc5322(self) -> String {
         self.civil()
             .strftime("%a, %d %b %Y %H:%M:%S +0000")

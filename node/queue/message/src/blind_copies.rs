@@ -3,7 +3,6 @@
 use holdfast_mail::content::header_fields;
 
 /// The header section, or the beginning of a message that has all of it, without Bcc and Resent-Bcc.
-#[must_use]
 pub fn without_blind_copies(header: &[u8]) -> Vec<u8> {
     without(&without(header, "Bcc"), "Resent-Bcc")
 }

@@ -45,7 +45,6 @@ pub struct Draft<'a> {
 
 impl Draft<'_> {
     /// The same draft gives the same bytes. An address that [`crate::mailboxes`] would refuse is written as a name.
-    #[must_use]
     pub fn write(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.write_header(&mut out);

@@ -63,7 +63,6 @@ pub(crate) fn of_type(media_type: &str) -> &'static str {
 }
 
 /// The HTTP Content-Disposition value for a download with this file name (RFC 6266).
-#[must_use]
 pub fn content_disposition(name: &str) -> String {
     let name = safe(name);
     let escaped: String = name.chars().map(escaped).collect();

@@ -5,7 +5,6 @@ use crate::{line, shown};
 const BYTES_MAX: usize = 160;
 
 /// The first words of `text` on one line, without quotations, signature, rulers and the targets of links.
-#[must_use]
 pub fn first_line(text: &str) -> String {
     let is_quoted = |line: &&str| line.starts_with('>');
     let mut lines = text

@@ -22,7 +22,6 @@ pub struct File<Content> {
 
 /// `None`: the body is no form of this kind, is incomplete, or has more than `fields_max` fields.
 /// `keep` gets the content of each file, and need not copy it.
-#[must_use]
 pub fn read<'a, Content>(
     content_type: &str,
     body: &'a [u8],

@@ -32,7 +32,6 @@ impl Header {
     /// So much of a message is read: the longest header that a node accepts, and the header of the first part.
     pub const BYTES_MAX: usize = 272 << 10;
 
-    #[must_use]
     pub fn read(beginning: &[u8]) -> Self {
         let mut structure = Structure::default();
         structure.read(&beginning[..beginning.len().min(Self::BYTES_MAX)]);

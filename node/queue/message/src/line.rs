@@ -1,7 +1,6 @@
 //! Makes untrusted text safe to show.
 
 /// The text on one line, without control characters and bidirectional overrides.
-#[must_use]
 pub fn shown(text: &str) -> String {
     let is_gap = |c: char| c == ' ' || c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
     let mut line = String::with_capacity(text.len());

@@ -15,7 +15,6 @@ pub struct Link {
     pub url: String,
 }
 
-#[must_use]
 pub fn links(text: &str) -> Vec<Link> {
     let link = |found: linkify::Link<'_>| {
         let written = found.as_str();

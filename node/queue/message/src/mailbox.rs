@@ -94,7 +94,6 @@ pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, BadRecipients> {
 }
 
 /// Where `typed` has a recipient without an address, such as `Ben Berg`. Entries beyond [`RECIPIENTS_MAX`] are ignored.
-#[must_use]
 pub fn bare_names(typed: &str) -> Vec<Range<usize>> {
     typed_entries(typed)
         .take(RECIPIENTS_MAX)
@@ -146,7 +145,6 @@ pub(crate) fn in_field(value: &str) -> Vec<Mailbox> {
 
 /// The address in the value of a header field, if no mail program can read another one there: the field has one
 /// mailbox, outside any group, and nothing after it.
-#[must_use]
 pub fn only_address(value: &[u8]) -> Option<Address> {
     let value = str::from_utf8(value).ok()?.replace(['\r', '\n'], "");
     let (entry, _) = entry_at_start_of(&value);

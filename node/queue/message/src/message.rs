@@ -59,12 +59,10 @@ pub enum Sealed {
 
 impl Attachment<'_> {
     /// The media type of a picture that browsers show, by the content.
-    #[must_use]
     pub fn picture_type(&self) -> Option<String> {
         html::picture_format(&self.content).map(|it| format!("image/{it}"))
     }
 
-    #[must_use]
     pub fn is_message(&self) -> bool {
         matches!(&*self.media_type, "message/rfc822" | "message/global")
             || self.name.to_ascii_lowercase().ends_with(".eml")
@@ -83,13 +81,11 @@ impl<'a> Message<'a> {
         })
     }
 
-    #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
     /// All bodies as plain text, with `\n` between the lines and without other control characters but tabs.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
         let mut bytes_left = BODIES_BYTES_MAX;
@@ -112,7 +108,6 @@ impl<'a> Message<'a> {
     }
 
     /// `None`: the message has no HTML, or too much of it. Then [`Self::text`] is shown.
-    #[must_use]
     pub fn html(&self) -> Option<Html> {
         let (html, shown) = self.page().unzip();
         self.shown_pictures
@@ -121,7 +116,6 @@ impl<'a> Message<'a> {
     }
 
     /// In the order of the message, and then the files in a `winmail.dat`.
-    #[must_use]
     pub fn attachments(&self) -> Vec<Attachment<'a>> {
         let shown = || self.page().map(|(_, shown)| shown).unwrap_or_default();
         let is_attached = |(index, part): &(usize, &Part)| match part.role {
@@ -142,7 +136,6 @@ impl<'a> Message<'a> {
     }
 
     /// The main event of the first calendar.
-    #[must_use]
     pub fn invitation(&self) -> Option<Invitation> {
         let part = self
             .parts
@@ -151,7 +144,6 @@ impl<'a> Message<'a> {
         Invitation::read(&part.content(self.bytes), &part.charset, &part.purpose)
     }
 
-    #[must_use]
     pub fn sealed(&self) -> Option<Sealed> {
         self.parts.iter().find_map(|part| match &*part.media_type {
             "application/pkcs7-mime" | "application/x-pkcs7-mime"
@@ -172,7 +164,6 @@ impl<'a> Message<'a> {
     }
 
     /// `None`: the message is shown as text.
-    #[must_use]
     pub fn forward(&self) -> Option<Forward> {
         self.build_page(Pictures::for_mail(self.bytes, &self.parts))?
             .for_mail()

@@ -6,7 +6,6 @@ use holdfast_mail::address::to_unicode;
 use icu_normalizer::DecomposingNormalizerBorrowed;
 
 /// Joins and normalises `texts`. An international domain is included both in Punycode and in Unicode.
-#[must_use]
 pub fn lines<'a>(texts: impl IntoIterator<Item = &'a str>) -> Box<str> {
     let mut all = String::new();
     for text in texts.into_iter().map(str::to_lowercase) {
@@ -18,7 +17,6 @@ pub fn lines<'a>(texts: impl IntoIterator<Item = &'a str>) -> Box<str> {
     without_accents(&all).into()
 }
 
-#[must_use]
 pub fn without_accents(text: &str) -> Cow<'_, str> {
     if text.is_ascii() {
         return text.into();

@@ -29,7 +29,6 @@ impl Summarizer {
         });
     }
 
-    #[must_use]
     pub fn finish(mut self) -> Summary {
         self.step(summary).unwrap_or_default()
     }

@@ -32,7 +32,6 @@ const CARE: &str =
     "Be careful with its links and attachments, and with requests for money or passwords.";
 
 /// Trusts only the results in the envelope: an Authentication-Results field in the message can be forged.
-#[must_use]
 pub fn verdict(envelope: &Envelope, header: &Header) -> Verdict {
     let (level, text) = judge(envelope, &header.from);
     let text = match level {
@@ -43,7 +42,6 @@ pub fn verdict(envelope: &Envelope, header: &Header) -> Verdict {
 }
 
 /// Judges the first address in From, which is the one that a summary has. See also [`has_one_author`].
-#[must_use]
 pub fn trust(envelope: &Envelope, summary: &Summary) -> Trust {
     let from = Mailbox {
         name: String::new(),
@@ -58,7 +56,6 @@ pub fn trust(envelope: &Envelope, summary: &Summary) -> Trust {
 }
 
 /// Whether From names exactly one domain. Otherwise the verdict is a warning.
-#[must_use]
 pub fn has_one_author(header: &Header) -> bool {
     author(&header.from).is_ok()
 }

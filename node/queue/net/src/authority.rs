@@ -47,7 +47,6 @@ pub fn shorten_certificate_life(seconds: u64) {
 }
 
 /// How long a node certificate that this process signs is valid.
-#[must_use]
 fn node_life() -> Duration {
     match SANDBOX_LIFE_S.load(Ordering::Relaxed) {
         0 => NODE_LIFE,
@@ -223,7 +222,6 @@ pub fn key_fingerprint(key: &str) -> Result<[u8; 32], AuthorityError> {
 }
 
 /// The name in a node's certificate.
-#[must_use]
 pub fn node_name(node: NodeId, cluster_id: [u8; 16]) -> String {
     format!("{NODE_PREFIX}{node}.{}{SUFFIX}", hex(&cluster_id))
 }
@@ -279,7 +277,6 @@ pub fn life(certificate: &[u8]) -> Result<(i64, i64), AuthorityError> {
 
 /// Whether `authority` issued a certificate, according to the names in both. This proves nothing: the certificate
 /// was verified when its holder connected.
-#[must_use]
 pub fn is_issued_by(certificate: &[u8], authority: &[u8]) -> bool {
     match (parse(certificate), parse(authority)) {
         (Ok(issued), Ok(authority)) => issued.issuer().as_raw() == authority.subject().as_raw(),
@@ -288,19 +285,16 @@ pub fn is_issued_by(certificate: &[u8], authority: &[u8]) -> bool {
 }
 
 /// SHA-256 of a whole certificate.
-#[must_use]
 pub fn digest(certificate: &[u8]) -> [u8; 32] {
     Sha256::digest(certificate).into()
 }
 
 /// The node and the cluster that a certificate names. `None` if it names no node.
-#[must_use]
 pub fn named_node(certificate: &[u8]) -> Option<(NodeId, [u8; 16])> {
     named(certificate, node_of)
 }
 
 /// The node and the cluster of a certificate name.
-#[must_use]
 pub fn node_of(name: &str) -> Option<(NodeId, [u8; 16])> {
     let (node, cluster) = parts(name)?;
     let node = node.strip_prefix(NODE_PREFIX)?;
@@ -308,7 +302,6 @@ pub fn node_of(name: &str) -> Option<(NodeId, [u8; 16])> {
 }
 
 /// The operator and the cluster that a certificate names. `None` if it names no operator.
-#[must_use]
 pub fn named_person(certificate: &[u8]) -> Option<(String, [u8; 16])> {
     named(certificate, |name| {
         let (person, cluster) = parts(name)?;

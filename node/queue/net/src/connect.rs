@@ -28,7 +28,6 @@ pub fn tcp(address: SocketAddr, limit: Duration) -> BoxFuture<'static, io::Resul
 }
 
 /// This machine's addresses on its default routes, one for each family that has a route. No packet is sent.
-#[must_use]
 pub fn source_addresses() -> Vec<IpAddr> {
     let source = |(any, far): (&str, &str)| {
         let socket = UdpSocket::bind(any).ok()?;

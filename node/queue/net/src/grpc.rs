@@ -305,13 +305,11 @@ fn incoming(
 
 /// A connection to another node's cluster listener. It opens when it is first used, and again after it breaks.
 /// `name` must be in the node's certificate.
-#[must_use]
 pub fn channel(address: &str, name: &str, client: &ClusterClient, finder: &NodeFinder) -> Channel {
     counted_channel(address, name, client, finder, Statistics::default())
 }
 
 /// Like [`channel`], and keeps statistics of its connections.
-#[must_use]
 pub fn counted_channel(
     address: &str,
     name: &str,
@@ -422,7 +420,6 @@ pub fn unix_incoming(
 }
 
 /// A connection to the Unix socket at `path`.
-#[must_use]
 pub fn unix_channel(path: &Path) -> Channel {
     let path: PathBuf = path.to_owned();
     let connect = tower::service_fn(move |_: Uri| {

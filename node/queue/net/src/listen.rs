@@ -154,7 +154,6 @@ pub fn try_bind(address: SocketAddr) -> io::Result<()> {
 }
 
 /// Whether `address` is the wildcard `[::]`, and the error of its socket says that the machine has no IPv6.
-#[must_use]
 pub fn lacks_ipv6(address: SocketAddr, error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     address.is_ipv6()

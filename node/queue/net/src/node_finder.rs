@@ -36,7 +36,6 @@ pub struct NodeFinder {
 
 impl NodeFinder {
     /// `servers` are those of `dns.servers`.
-    #[must_use]
     pub fn new(servers: &[SocketAddr]) -> Self {
         Self {
             servers: servers.to_vec(),

@@ -48,7 +48,6 @@ impl OperatorIdentity {
     }
 
     /// The operator's certificate first, then the authority.
-    #[must_use]
     pub fn to_pem(&self) -> String {
         [
             ("CERTIFICATE", &self.certificate),
@@ -61,7 +60,6 @@ impl OperatorIdentity {
     }
 
     /// The end of the certificate's validity, in seconds of Unix time.
-    #[must_use]
     pub fn expires(&self) -> Option<i64> {
         authority::expires(&self.certificate).ok()
     }

@@ -47,7 +47,6 @@ impl InheritedSockets {
     }
 
     /// A socket that no listener uses. Its clients would wait for ever.
-    #[must_use]
     pub fn left(&self) -> Option<(&str, SocketAddr)> {
         let (name, address, _) = self.0.first()?;
         Some((name, *address))

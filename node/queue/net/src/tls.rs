@@ -143,7 +143,6 @@ impl Identity {
     }
 
     /// The earliest expiry of any certificate in the chain, in seconds of Unix time.
-    #[must_use]
     pub fn expires(&self) -> Option<i64> {
         let ends = self.chain().filter_map(|it| authority::expires(it).ok());
         ends.min()
@@ -151,13 +150,11 @@ impl Identity {
 
     /// When the leaf certificate expires, in seconds of Unix time. Certificates above it may expire earlier, but
     /// only old clients check that.
-    #[must_use]
     pub fn ends(&self) -> Option<i64> {
         authority::expires(self.chain.first()?).ok()
     }
 
     /// The fingerprint of the public key.
-    #[must_use]
     pub fn key(&self) -> Option<[u8; 32]> {
         authority::fingerprint(self.chain.first()?).ok()
     }
@@ -187,7 +184,6 @@ pub fn web_server(identity: Identity) -> Result<WebServer, TlsError> {
 
 impl WebServer {
     /// When the certificate expires, in seconds of Unix time.
-    #[must_use]
     pub fn expires(&self) -> Option<i64> {
         self.expires
     }
@@ -221,7 +217,6 @@ pub enum Trust {
 
 impl Trust {
     /// Whether a client would accept this chain of certificates (DER) from `host` now.
-    #[must_use]
     pub fn accepts(self, host: &str, chain: &[impl AsRef<[u8]>]) -> bool {
         let chain: Vec<_> = chain
             .iter()
@@ -248,7 +243,6 @@ impl Trust {
 }
 
 /// Whether a certificate (DER) has the name `host`, or a wildcard for it.
-#[must_use]
 pub fn has_name(certificate: &[u8], host: &str) -> bool {
     let der = CertificateDer::from(certificate);
     let (Ok(parsed), Ok(name)) = (ParsedCertificate::try_from(&der), server_name(host)) else {
@@ -258,7 +252,6 @@ pub fn has_name(certificate: &[u8], host: &str) -> bool {
 }
 
 /// Whether a handshake failed because the server does not speak TLS there.
-#[must_use]
 pub fn is_other_protocol(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|it| it.downcast_ref());
     matches!(cause, Some(rustls::Error::InvalidMessage(_)))

@@ -22,7 +22,6 @@ pub enum Query {
 }
 
 /// Parses a query line without its end.
-#[must_use]
 pub fn parse(line: &[u8]) -> Query {
     let Ok(text) = std::str::from_utf8(line) else {
         return Query::Unknown;

@@ -30,7 +30,6 @@ pub const PORT: u16 = 25;
 
 /// The greeting of the node with this name. Another node recognises it by that, even if the connection came through
 /// a proxy or a redirect.
-#[must_use]
 pub fn greeting(name: &str) -> String {
     format!("{name} ESMTP Holdfast")
 }

@@ -28,7 +28,6 @@ impl fmt::Display for Reply {
 
 impl Reply {
     /// A reply of one line. The status's class follows from the code.
-    #[must_use]
     pub fn new(code: u16, subject: u16, detail: u16, text: impl Into<String>) -> Self {
         let class = u8::try_from(code / 100).unwrap_or(5);
         let status = Some(Status::new(class, subject, detail));
@@ -43,7 +42,6 @@ impl Reply {
     }
 
     /// A reply without enhanced status.
-    #[must_use]
     pub fn plain(code: u16, text: impl Into<String>) -> Self {
         Self {
             code,
@@ -59,14 +57,12 @@ impl Reply {
         self
     }
 
-    #[must_use]
     pub fn is_positive(&self) -> bool {
         self.code < 400
     }
 
     /// The bytes for the connection. Characters that could break a line are replaced, because some of the text
     /// comes from the client.
-    #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let length = |line: &String| "250 2.0.0 \r\n".len() + line.len();
         let mut text = String::with_capacity(self.lines.iter().map(length).sum());

@@ -7,7 +7,6 @@ use holdfast_mail::Address;
 
 /// The address in ASCII. `None` if its local part is not ASCII, because a local part cannot be converted. A domain
 /// can always be written in ASCII (RFC 6531 section 3.2).
-#[must_use]
 pub fn ascii(address: &Address) -> Option<Cow<'_, str>> {
     if address.as_str().is_ascii() {
         return Some(address.as_str().into());
@@ -18,7 +17,6 @@ pub fn ascii(address: &Address) -> Option<Cow<'_, str>> {
 }
 
 /// Whether the header section at the beginning of a message is ASCII. `None`: it is ASCII so far, but not complete.
-#[must_use]
 pub fn has_ascii_header(message: &[u8]) -> Option<bool> {
     let mut section = 0;
     for line in message.split_inclusive(|byte| *byte == b'\n') {

@@ -255,19 +255,16 @@ impl BodyStore {
     }
 
     /// Whether the store opened with less than was durable. An end row then does not show that its chunks are there.
-    #[must_use]
     pub fn has_lost_data(&self) -> bool {
         self.0.has_lost_data
     }
 
     /// Whether blob garbage collection has met corrupt data. It is off until [`Self::resume_garbage_collection`].
-    #[must_use]
     pub fn has_damaged_blobs(&self) -> bool {
         self.0.database.is(Compaction::BlobsDamaged)
     }
 
     /// Whether RocksDB cannot compact this store any more. It works, but deleted bodies keep their disk space.
-    #[must_use]
     pub fn has_damaged_table(&self) -> bool {
         self.0.database.is(Compaction::TableDamaged)
     }
@@ -294,7 +291,6 @@ impl BodyStore {
     }
 
     /// Whether the body became durable within this time, or is about to. Only the last bodies are remembered.
-    #[must_use]
     pub fn has_arrived_within(&self, id: MessageId, time: Duration) -> bool {
         let id_cache = self.0.id_cache.lock();
         id_cache

@@ -70,7 +70,6 @@ pub(crate) const NEEDS_RESTART: &str = "the body store has damaged data, and mus
 const COMPACTION_READ_ERRORS: [&str; 2] = [NEEDS_RESTART, "Corruption: Blob CRC mismatch"];
 
 impl Severity {
-    #[must_use]
     pub fn from_error(error: &str) -> Self {
         if mutant("every-error-is-final") {
             return Final;
@@ -85,7 +84,6 @@ impl Severity {
         }
     }
 
-    #[must_use]
     pub fn is_waiting(self) -> bool {
         matches!(self, Waits(_))
     }

@@ -56,7 +56,6 @@ impl FlushTimes {
     }
 
     /// For how long a store has been waiting for its disk, in any step of its flusher.
-    #[must_use]
     pub fn running(&self) -> Duration {
         let latest = self.latest.lock();
         let since = latest.values().filter_map(|it| it.running_since).min();
@@ -64,7 +63,6 @@ impl FlushTimes {
     }
 
     /// The longest time among the running flushes and the last one of each store.
-    #[must_use]
     pub fn recent(&self) -> Duration {
         let running = self.running();
         let latest = self.latest.lock();

@@ -31,7 +31,6 @@ pub struct Disk {
 }
 
 impl Disk {
-    #[must_use]
     pub fn under(data_dir: &Path) -> Self {
         Self {
             dir: data_dir.to_owned(),

@@ -25,7 +25,6 @@ pub struct Busy;
 
 impl Pool {
     /// `jobs_max` counts the jobs that run and those that wait.
-    #[must_use]
     pub const fn new(threads: usize, jobs_max: usize) -> Self {
         Self {
             threads: Semaphore::const_new(threads),

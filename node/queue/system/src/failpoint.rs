@@ -53,7 +53,6 @@ pub fn reach(step: &str) {
 
 /// A long time limit that a test must see run out. With the feature `failpoints`, the environment variable
 /// `HOLDFAST_SHORT_LIMITS` makes it a tenth.
-#[must_use]
 pub fn limit(usual: std::time::Duration) -> std::time::Duration {
     let is_short =
         cfg!(feature = "failpoints") && std::env::var_os("HOLDFAST_SHORT_LIMITS").is_some();

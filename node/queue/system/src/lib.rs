@@ -23,7 +23,6 @@ use holdfast_mail::Timestamp;
 pub use task::{blocking, spawn, vital};
 
 /// The wall clock. Only logs and texts for people may depend on it.
-#[must_use]
 pub fn now() -> Timestamp {
     #[cfg(any(test, feature = "simulation"))]
     if let Some(now) = simulated::now() {
@@ -34,7 +33,6 @@ pub fn now() -> Timestamp {
 }
 
 /// Random bytes from the system. Without them, ids and secrets could be guessed, so the process ends.
-#[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     #[cfg(any(test, feature = "simulation"))]

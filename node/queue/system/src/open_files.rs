@@ -62,7 +62,6 @@ pub fn have_room_for(connections: u32) -> Result<(), TooMany> {
 }
 
 /// The descriptors for the clients of all services together.
-#[must_use]
 pub fn for_clients() -> usize {
     usize::try_from(limit().saturating_sub(OWN)).unwrap_or(usize::MAX)
 }

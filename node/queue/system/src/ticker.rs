@@ -92,13 +92,11 @@ struct Registration {
 
 impl Ticker {
     /// `task` is the name that is reported if the task does not finish a pass.
-    #[must_use]
     pub fn for_task(task: &'static str) -> Self {
         Self(OF_THE_PROCESS.get().map(|tasks| tasks.add(task)))
     }
 
     /// Whether a sandbox waits for the end of this task's pass.
-    #[must_use]
     pub fn is_awaited(&self) -> bool {
         let is_open = |it: &Registration| it.progress.finished.load(Ordering::Relaxed) < it.begun;
         self.0.as_ref().is_some_and(is_open)

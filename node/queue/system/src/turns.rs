@@ -9,7 +9,6 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 pub struct Turns(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<()>>>>);
 
 impl Turns {
-    #[must_use]
     pub const fn new() -> Self {
         Self(parking_lot::Mutex::new(BTreeMap::new()))
     }

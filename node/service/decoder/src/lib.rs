@@ -106,7 +106,6 @@ pub async fn begin<J: Job>(customer: &str, job: J, input: &[&[u8]]) -> Result<Re
 
 impl<J: Job> Ready<J> {
     /// The memory that the result takes.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         2 * self.head.text + self.head.data
     }

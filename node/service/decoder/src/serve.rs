@@ -25,7 +25,6 @@ const GROWTH_BYTES_MAX: u64 = 48 << 20;
 /// The unit of processor time in `/proc` (proc_pid_stat(5)).
 const TICKS_PER_SECOND: u64 = 100;
 
-#[must_use]
 pub fn serve() -> ExitCode {
     match serve_jobs() {
         Ok(()) => ExitCode::SUCCESS,

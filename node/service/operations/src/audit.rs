@@ -27,7 +27,6 @@ pub const COMMAND_TIME_MAX: Duration = Duration::from_secs(20);
 const NOTE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The end of [`COMMAND_TIME_MAX`] for a command that begins now.
-#[must_use]
 pub fn deadline() -> Instant {
     Instant::now() + COMMAND_TIME_MAX
 }
@@ -104,7 +103,6 @@ impl Person {
     }
 
     /// Wraps the command in `Command::Audited`, with the person's name and a description.
-    #[must_use]
     pub fn gives(&self, command: Command) -> Command {
         self.says(says(&command), command)
     }
@@ -203,7 +201,6 @@ fn plan(change: &PlanChange) -> String {
 
 /// What other accounts of the same domain may read of an entry about an account: only that its owner signed in, or
 /// failed to.
-#[must_use]
 pub fn signed_in(entry: &Audited) -> Option<&'static str> {
     match &entry.act {
         Act::Account { name, change } if *name == entry.by => match change {

@@ -89,7 +89,6 @@ constructors! {
 
 impl Error {
     /// The error for a failure that a lower crate or another node has reported.
-    #[must_use]
     pub fn advised(kind: Kind, Advised { why, fix }: Advised) -> Self {
         Self {
             kind,
@@ -109,13 +108,11 @@ impl Error {
     }
 
     /// `why` without "nothing was changed", for a page that says so itself.
-    #[must_use]
     pub fn brief(&self) -> &str {
         self.brief.as_deref().unwrap_or(&self.why)
     }
 
     /// Like [`Self::brief`]. What went wrong between the nodes is only logged, because customers cannot act on it.
-    #[must_use]
     pub fn for_customers(&self) -> &str {
         let why = match (self.kind, self.reason, &self.fix) {
             (_, Some(Refusal::NotFinalized), _) => {

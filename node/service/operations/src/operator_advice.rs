@@ -7,7 +7,6 @@ use crate::{Error, Fix};
 
 impl Error {
     /// What has happened, and what to type.
-    #[must_use]
     pub fn for_operators(&self) -> Advised {
         let why = &self.why;
         let fix = match (&self.fix, self.reason) {
@@ -41,7 +40,6 @@ impl Error {
     }
 
     /// If a name does not exist: the noun of the command that lists the names that do.
-    #[must_use]
     pub fn missing_noun(&self) -> Option<&'static str> {
         match self.reason.filter(|_| self.fix.is_none())? {
             Refusal::UnknownDomain => Some("domain"),

@@ -13,7 +13,6 @@ pub struct Difference {
 
 impl Difference {
     /// `clear`: of the old list, only what is in `add` stays. What is to be added is never removed.
-    #[must_use]
     pub fn between(
         listed: &BTreeSet<String>,
         add: &BTreeSet<String>,
@@ -29,7 +28,6 @@ impl Difference {
         }
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.removed.is_empty()
     }

@@ -42,7 +42,6 @@ pub struct Batch {
 }
 
 /// How many more length bytes follow the first two bytes of a message. `None`: the message is no BER sequence.
-#[must_use]
 pub fn rest_of_head(first: [u8; 2]) -> Option<usize> {
     (first[0] == SEQUENCE).then_some(first[1].saturating_sub(0x80).into())
 }
@@ -57,7 +56,6 @@ pub fn content_length(head: &[u8]) -> Result<usize, &'static str> {
 }
 
 /// Whether the message is a search entry or a referral, so that more messages follow. Reads only its id and tag.
-#[must_use]
 pub fn goes_on(content: &[u8]) -> bool {
     let id = content.get(1..).and_then(length);
     let kind = id.and_then(|(length, rest)| rest.get(length));

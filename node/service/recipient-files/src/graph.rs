@@ -28,7 +28,6 @@ pub enum Collection {
 
 impl Collection {
     /// Path and query of the first page, relative to the API's version.
-    #[must_use]
     pub fn first_page(&self) -> String {
         let (path, properties) = match self {
             Self::Users => (

@@ -42,7 +42,6 @@ pub enum Why {
 
 impl Why {
     /// The word that programs read.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -113,7 +112,6 @@ impl LeftOut {
         }
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -75,7 +75,6 @@ fn guess_encoding(file: &[u8]) -> &'static Encoding {
 }
 
 /// Removes invisible characters, and normalizes the others (NFC, and ASCII for its look-alikes).
-#[must_use]
 pub fn clean(text: &str) -> String {
     let is_plain = |byte: u8| matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~');
     if text.bytes().all(is_plain) {
@@ -120,7 +119,6 @@ fn to_ascii(letter: char) -> char {
 }
 
 /// Whether a letter leaves no mark on a screen, and is part of no word: with one in it, a name looks like another.
-#[must_use]
 pub fn is_invisible(letter: char) -> bool {
     matches!(
         letter,

@@ -38,7 +38,6 @@ pub fn find(cluster: &Cluster, id: MessageId) -> Result<Drill, Error> {
 }
 
 /// A drill that has not begun.
-#[must_use]
 pub fn planned(cluster: &Cluster, plan: &DrillPlan) -> Drill {
     let members = cluster.members();
     let name = |node: u64| crate::name_of(&members, NodeId(node));
@@ -53,7 +52,6 @@ pub fn planned(cluster: &Cluster, plan: &DrillPlan) -> Drill {
     }
 }
 
-#[must_use]
 pub fn report(cluster: &Cluster, drill: stored::Drill) -> Drill {
     let under_way = drill.is_under_way(cluster.ledger_now());
     let mut events = drill.events;
@@ -96,7 +94,6 @@ fn of_schedule(name: String, schedule: stored::DrillSchedule) -> DrillSchedule {
 }
 
 /// What the drill does. `time` is its duration in words.
-#[must_use]
 pub fn plan(drill: &Drill, time: &str) -> String {
     let nodes = drill.nodes.join(", ");
     let what = match drill.kind.as_str() {
@@ -112,7 +109,6 @@ pub fn plan(drill: &Drill, time: &str) -> String {
     )
 }
 
-#[must_use]
 pub fn figures(report: &DrillReport) -> Vec<(&'static str, String)> {
     let mut figures = Vec::new();
     let mut time = |name, ms: Option<u64>| {
@@ -138,7 +134,6 @@ pub fn figures(report: &DrillReport) -> Vec<(&'static str, String)> {
     figures
 }
 
-#[must_use]
 pub fn verdict(verdict: DrillVerdict) -> &'static str {
     match verdict {
         DrillVerdict::Passed => "passed",
@@ -149,7 +144,6 @@ pub fn verdict(verdict: DrillVerdict) -> &'static str {
 }
 
 /// A drill's state, as programs read it too.
-#[must_use]
 pub fn state_word(drill: &Drill) -> &'static str {
     match &drill.report {
         Some(report) => verdict(report.verdict()),
@@ -158,7 +152,6 @@ pub fn state_word(drill: &Drill) -> &'static str {
     }
 }
 
-#[must_use]
 pub fn seconds(ms: u64) -> String {
     format!("{}.{}s", ms / 1000, ms % 1000 / 100)
 }

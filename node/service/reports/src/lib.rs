@@ -27,19 +27,16 @@ pub use holdfast_report_proto::*;
 /// A streamed result. An error ends it.
 pub type ResultStream<T> = tokio::sync::mpsc::Receiver<Result<T, holdfast_operations::Error>>;
 
-#[must_use]
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// A loss of packets in words: `2.5 %`.
-#[must_use]
 pub fn percent(loss: &PacketLoss) -> String {
     format!("{:.1} %", f64::from(loss.per_million) / 10_000.0)
 }
 
 /// The name of a member. A node that was removed has only its id.
-#[must_use]
 pub fn name_of(members: &[Member], node: NodeId) -> String {
     let found = members.iter().find(|member| member.id == node);
     found.map_or_else(|| node.to_string(), |member| member.name.clone())

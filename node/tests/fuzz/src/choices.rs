@@ -4,7 +4,6 @@
 pub struct Choices<'a>(&'a [u8]);
 
 impl<'a> Choices<'a> {
-    #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
@@ -39,13 +38,11 @@ impl<'a> Choices<'a> {
         bytes
     }
 
-    #[must_use]
     pub fn is_over(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The bytes that are not read yet.
-    #[must_use]
     pub fn rest(self) -> &'a [u8] {
         self.0
     }

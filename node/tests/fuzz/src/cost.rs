@@ -126,7 +126,6 @@ impl Parsers {
     }
 
     /// The recipes in `corpus/NAME`, and so many seeded mutations of them.
-    #[must_use]
     pub fn recipes(&self, corpus: &Path, mutations: u64) -> Vec<Vec<u8>> {
         let seeds = play::files(&corpus.join(self.name));
         let mut random = Random::new(play::seed());

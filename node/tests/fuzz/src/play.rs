@@ -73,13 +73,11 @@ pub(crate) fn files(folder: &Path) -> Vec<Vec<u8>> {
 }
 
 /// The seed of this test run.
-#[must_use]
 pub fn seed() -> u64 {
     number(SEED).unwrap_or(0x5eed)
 }
 
 /// The factor for the number of random inputs, 1 by default.
-#[must_use]
 pub fn times() -> u64 {
     number(TIMES).unwrap_or(1)
 }

@@ -29,7 +29,6 @@ pub enum Missing {
 
 impl Missing {
     /// Whether /etc/fstab has a disk for an empty data directory, and that disk is not mounted.
-    #[must_use]
     pub fn disk_of(data_dir: &Path) -> Option<Self> {
         let dir = data_dir.canonicalize().ok()?;
         let disks = std::fs::read_to_string(DISKS).ok()?;
@@ -40,7 +39,6 @@ impl Missing {
         (!is_mounted).then_some(Self::Disk(point))
     }
 
-    #[must_use]
     pub fn fix(&self) -> String {
         match self {
             Self::Disk(point) => format!(

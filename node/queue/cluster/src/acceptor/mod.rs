@@ -76,7 +76,6 @@ pub(crate) fn answer_peers(replica: &Replica) {
 }
 
 impl Replica {
-    #[must_use]
     pub fn acceptor(&self) -> Acceptor {
         Acceptor {
             replica: self.clone(),
@@ -86,7 +85,6 @@ impl Replica {
 
 impl Acceptor {
     /// Begins a message. Its body goes to every member.
-    #[must_use]
     pub fn begin(&self) -> Draft {
         let id = self.replica.new_id();
         Draft {
@@ -126,13 +124,11 @@ pub struct Sender {
 }
 
 impl Draft {
-    #[must_use]
     pub fn id(&self) -> MessageId {
         self.id
     }
 
     /// The members when the message began.
-    #[must_use]
     pub fn members(&self) -> &[Member] {
         &self.members
     }
@@ -197,7 +193,6 @@ pub struct Message {
 }
 
 impl Message {
-    #[must_use]
     pub fn envelope(&self) -> &Envelope {
         &self.envelope
     }
@@ -260,13 +255,11 @@ enum OpenAnswer {
 
 impl Receipt {
     /// The accepted message. For a repeat, this is the first one.
-    #[must_use]
     pub fn message(&self) -> MessageId {
         self.message
     }
 
     /// Whether the sender has sent the message before, and did not get the answer.
-    #[must_use]
     pub fn is_repeat(&self) -> bool {
         self.is_repeat
     }

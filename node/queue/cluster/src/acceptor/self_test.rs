@@ -130,7 +130,6 @@ impl Replica {
         }
     }
 
-    #[must_use]
     pub fn self_test(&self) -> Outcome {
         self.self_test_report(None).outcome()
     }

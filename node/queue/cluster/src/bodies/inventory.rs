@@ -165,7 +165,6 @@ impl Bodies {
         self.0.inventory.lacks(id)
     }
 
-    #[must_use]
     pub fn report(&self) -> BodyReport {
         let inventory = &self.0.inventory;
         let is_checked = *inventory.is_checked.borrow();

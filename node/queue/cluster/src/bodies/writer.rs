@@ -69,7 +69,6 @@ pub struct Copies {
 
 impl Bodies {
     /// Starts a new body. It goes to this node's disk and, at the same time, to every member that can be reached.
-    #[must_use]
     pub fn begin(&self, id: MessageId) -> BodyWriter {
         let mut acks = self.0.acks.lock();
         acks.insert(id, Acks::default());
@@ -89,7 +88,6 @@ impl Bodies {
 
     /// How many members have `message` on disk. Called once, when the `250` is written. It is at least a quorum,
     /// because the entry is committed.
-    #[must_use]
     pub fn durable_copies(&self, message: MessageId) -> Copies {
         let acked = self.0.acks.lock().remove(&message).unwrap_or_default();
         let sets = self.0.voters.borrow();

@@ -59,7 +59,6 @@ impl Replica {
     }
 
     /// Whether the links between this node and another one work in both directions.
-    #[must_use]
     pub fn talks_with(&self, node: NodeId) -> bool {
         self.link_table().talk(self.me().id.0, node.0)
     }
@@ -77,7 +76,6 @@ impl Replica {
     /// Whether nothing is known to keep this node from getting mail committed: its disk answers, and it talks with a
     /// leader whose entries reach a quorum. Otherwise senders are turned away at once. Only the self-test proves that mail
     /// does commit.
-    #[must_use]
     pub fn commits(&self) -> bool {
         let Some(NodeId(leader)) = self.leader() else {
             return false;
@@ -93,7 +91,6 @@ impl Replica {
     }
 
     /// Whether other nodes accept mail, and this one does not because of a bad link.
-    #[must_use]
     pub fn is_cut_off(&self) -> bool {
         let me = self.me().id.0;
         let table = self.link_table();
@@ -102,7 +99,6 @@ impl Replica {
     }
 
     /// The name of each other member, and whether it runs while the link from this node to it is broken.
-    #[must_use]
     pub fn own_links(&self) -> Vec<(String, bool)> {
         let me = self.me().id.0;
         let table = self.link_table();

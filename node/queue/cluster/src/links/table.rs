@@ -128,7 +128,6 @@ impl BrokenLink {
     }
 
     /// What is wrong with the link, as a stable keyword.
-    #[must_use]
     pub fn lack(&self) -> &'static str {
         match self.lack {
             Lack::Answers => "answers",
@@ -139,7 +138,6 @@ impl BrokenLink {
     }
 
     /// What an operator does about the link.
-    #[must_use]
     pub fn fix(&self) -> String {
         let (from, to) = (&self.from.name, &self.to.name);
         match self.lack {
@@ -174,7 +172,6 @@ pub(super) fn words(lack: Lack) -> &'static str {
 }
 
 /// The broken links, without those to nodes that are down.
-#[must_use]
 pub fn broken_links(reports: &[NodeReport]) -> Vec<BrokenLink> {
     let table = Table::from_reports(reports);
     let running = reports

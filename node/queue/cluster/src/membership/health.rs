@@ -49,7 +49,6 @@ impl Unfit {
     }
 
     /// What an operator does about the fault.
-    #[must_use]
     pub fn fix(&self, name: &str) -> String {
         match self {
             Self::Silent(_) => format!("bring back {name}"),
@@ -169,36 +168,30 @@ impl Fitness {
         }
     }
 
-    #[must_use]
     pub fn answers(&self) -> bool {
         !matches!(self.fault(), Some(Unfit::Silent(_)))
     }
 
     /// Whether the node applies what is committed, and so may deliver.
-    #[must_use]
     pub fn is_current(&self) -> bool {
         !self.may_have_fault(&Unfit::Behind) && !self.is_cut_off
     }
 
-    #[must_use]
     pub fn has_room(&self) -> bool {
         !self.may_have_fault(&Unfit::Full)
     }
 
-    #[must_use]
     pub fn is_spare(&self) -> bool {
         self.faults.is_empty()
     }
 
     /// The first reason why the node is not a spare.
-    #[must_use]
     pub fn fault(&self) -> Option<&Unfit> {
         self.faults.first()
     }
 
     /// Why the node cannot stand in for a node that stops or leaves. A fault that both have is no reason, because the
     /// cluster loses nothing by it. So a full node can go while all disks are full.
-    #[must_use]
     pub fn fault_in_place_of(&self, gone: &Self) -> Option<&Unfit> {
         let is_loss = |fault: &&Unfit| fault.breaks_a_quorum() || !gone.may_have_fault(fault);
         self.faults.iter().find(is_loss)
@@ -222,7 +215,6 @@ impl Fitness {
 pub struct Behind;
 
 impl Replica {
-    #[must_use]
     pub fn fitness(&self) -> Fitness {
         Fitness::answering(self.disk_low(), !self.is_current(), self.is_retiring())
     }
@@ -238,7 +230,6 @@ impl Replica {
     }
 }
 
-#[must_use]
 pub fn fails_self_test(status: &wire::MemberStatus) -> bool {
     status
         .self_test

@@ -67,7 +67,6 @@ pub enum IdentityError {
 
 impl Identity {
     /// Cluster id, node id and incarnation. They are stored in the database too, and compared at every start.
-    #[must_use]
     pub fn seal(&self) -> Vec<u8> {
         let mut seal = Vec::with_capacity(SEAL_BYTES);
         seal.extend_from_slice(&self.cluster_id);

@@ -57,29 +57,24 @@ pub struct Duties {
 
 impl Replica {
     /// Whether this node is drained. The receiver gets every change.
-    #[must_use]
     pub fn drained(&self) -> watch::Receiver<bool> {
         self.0.phase.drained.subscribe()
     }
 
-    #[must_use]
     pub fn is_drained(&self) -> bool {
         *self.0.phase.drained.borrow()
     }
 
     /// The members that may get work: those that are not drained.
-    #[must_use]
     pub fn on_duty(&self) -> Vec<NodeId> {
         self.read_or_stop("the members", |view| query::on_duty(view))
     }
 
-    #[must_use]
     pub fn drained_since(&self, node: NodeId) -> Option<Timestamp> {
         self.read_or_stop("who is drained", |view| query::drained(view, node))
     }
 
     /// Counts a client, so that the operator does not stop the node while the client is connected.
-    #[must_use]
     pub fn track_session(&self) -> Served {
         self.0.phase.served.fetch_add(1, Ordering::Relaxed);
         Served(Arc::clone(&self.0.phase.served))
@@ -114,7 +109,6 @@ impl Replica {
 }
 
 impl Duties {
-    #[must_use]
     pub fn is_free(&self) -> bool {
         let quiet = self.served.unwrap_or(0) == 0 && !self.unaware;
         quiet && !self.leads && self.leases == 0 && !self.sends_bounces

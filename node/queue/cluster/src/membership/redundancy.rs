@@ -102,7 +102,6 @@ pub fn may_spare(replica: &Replica, reports: &[NodeReport], node: NodeId) -> Res
 }
 
 /// Whether there are other nodes, and each of them has every message.
-#[must_use]
 pub fn others_have_all(reports: &[NodeReport], node: NodeId) -> bool {
     let others = reports.iter().filter(|it| it.member.id != node).count();
     let current = caught_up_nodes(reports, Some(node));

@@ -146,7 +146,6 @@ static AHEAD_MS: AtomicI64 = AtomicI64::new(0);
 const READ_EVERY: Duration = Duration::from_millis(200);
 
 /// This node's own clock.
-#[must_use]
 pub fn now() -> Timestamp {
     let wall = holdfast_system::now().0;
     Timestamp(wall.saturating_add_signed(AHEAD_MS.load(Ordering::Relaxed)))

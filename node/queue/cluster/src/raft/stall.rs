@@ -37,7 +37,6 @@ impl Stall {
 
 impl Replica {
     /// Whether entries do not commit although there is a quorum.
-    #[must_use]
     pub fn is_stalled(&self) -> bool {
         self.0.stall.is_on() && self.has_quorum() && !mutant("heartbeats-mean-health")
     }

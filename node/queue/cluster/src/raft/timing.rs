@@ -52,7 +52,6 @@ impl WanProfile {
     }
 
     /// How long a leader may be silent before this node assumes that there is none.
-    #[must_use]
     pub fn leader_silence_max(self) -> std::time::Duration {
         std::time::Duration::from_millis(self.millis().2)
     }

@@ -66,7 +66,6 @@ pub(super) enum Answer {
 
 impl History {
     /// The simulated time since the run began, without the days that were skipped.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.elapsed
     }

@@ -43,7 +43,6 @@ impl Stage {
     pub const HOSTS: usize = HOSTS;
 
     /// Three healthy nodes without senders. With [`WanProfile::Global`] they are on three continents.
-    #[must_use]
     pub fn begin(seed: u64, profile: WanProfile, deliverer: Deliverer) -> Self {
         let template = template();
         let mut simulation = Simulation::begin(&template, seed, deliverer);
@@ -70,25 +69,21 @@ impl Stage {
     }
 
     /// Milliseconds since the hosts started.
-    #[must_use]
     pub fn now(&self) -> u64 {
         self.simulation.now
     }
 
     /// The node of each host.
-    #[must_use]
     pub fn nodes(&self) -> &[NodeId] {
         &self.nodes
     }
 
     /// `None` while the host is down.
-    #[must_use]
     pub fn replica(&self, host: usize) -> Option<Replica> {
         self.simulation.replica(host)
     }
 
     /// The host that leads, as far as `host` knows.
-    #[must_use]
     pub fn leader(&self, host: usize) -> Option<usize> {
         let leader = self.replica(host)?.leader()?;
         self.nodes.iter().position(|node| *node == leader)
@@ -135,7 +130,6 @@ impl Stage {
     }
 
     /// Whether no fault and no ailment hinders the host. The node's own opinion does not count.
-    #[must_use]
     pub fn is_well(&self, host: usize) -> bool {
         self.replica(host).is_some()
             && self.simulation.hosts[host].paused_until <= self.now()
@@ -176,7 +170,6 @@ impl Stage {
     }
 
     /// Stops the hosts. Returns which of the rules that must always hold were broken.
-    #[must_use]
     pub fn end(self) -> Vec<String> {
         let history = std::mem::take(&mut *self.simulation.history.lock());
         self.simulation.end();

@@ -35,7 +35,6 @@ impl CommitMark {
 impl Replica {
     /// The commits that this node knows of now. `None`: this node reaches no quorum, so it may have missed any number
     /// of commits.
-    #[must_use]
     pub fn commit_mark(&self) -> Option<CommitMark> {
         self.has_quorum().then(|| {
             let announced = self.0.leader_contact.announced_commit();
@@ -49,7 +48,6 @@ impl Replica {
         })
     }
 
-    #[must_use]
     pub fn has_applied(&self, mark: CommitMark) -> bool {
         mark.is_reached_by(*self.0.applied.borrow())
     }

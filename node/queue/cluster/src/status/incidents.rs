@@ -96,7 +96,6 @@ impl Replica {
     }
 
     /// How many clones and nodes of the former cluster call this node.
-    #[must_use]
     pub fn stray_nodes(&self) -> usize {
         let kinds = [IncidentKind::NodeCloned, IncidentKind::FormerNode];
         self.own_incidents()
@@ -107,7 +106,6 @@ impl Replica {
 }
 
 /// The incidents of the whole cluster, each once.
-#[must_use]
 pub fn incidents(reports: &[NodeReport]) -> Vec<wire::Incident> {
     let mut all = comparison::differences(reports);
     let answers = reports.iter().filter_map(|it| it.status.as_ref().ok());

@@ -33,7 +33,6 @@ struct Measured {
 
 impl Replica {
     /// For how long this node has known that it is behind. `None`: it is not, or it reaches no quorum and cannot know.
-    #[must_use]
     pub fn behind_for(&self) -> Option<Duration> {
         let since = self.0.lag.0.lock().behind_since?;
         self.has_quorum().then(|| since.elapsed())
@@ -41,7 +40,6 @@ impl Replica {
 
     /// Whether this node applies what it knows to be committed. A node that does not must take on no work, because it
     /// would decide from old state.
-    #[must_use]
     pub fn is_current(&self) -> bool {
         let is_near = {
             let metrics = self.0.raft.metrics();
@@ -55,7 +53,6 @@ impl Replica {
     /// Since when entries have committed under the present leader, and this node has applied them, without a break.
     /// Only in that period does a missing entry of another node, such as a lease renewal, show that the node has
     /// failed. `None`: there is a break now.
-    #[must_use]
     pub fn steady_since(&self) -> Option<Instant> {
         let (term, since) = self.0.lag.0.lock().steady?;
         (self.term_with_live_leader() == Some(term)).then_some(since)

@@ -35,7 +35,6 @@ pub struct Measurements {
 }
 
 impl Replica {
-    #[must_use]
     pub fn measure(&self) -> Measurements {
         let inner = &self.0;
         let node_credentials = inner.credentials.now();

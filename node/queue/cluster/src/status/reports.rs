@@ -24,7 +24,6 @@ pub(crate) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 const COUNT_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
 impl Replica {
-    #[must_use]
     pub fn status(&self) -> wire::MemberStatus {
         let bodies = self.bodies().report();
         let stalled = self.is_stalled();

@@ -5,7 +5,6 @@ use holdfast_ledger::{Cause, Ended, Fate, Finished};
 use holdfast_mail::Domain;
 
 /// One event for the recipients that got the same fate at the same time.
-#[must_use]
 pub fn ends(domain: &Domain, mail: &Finished) -> Vec<TraceEvent> {
     let is_alike = |a: &Ended, b: &Ended| (a.at, &a.fate) == (b.at, &b.fate);
     let of = |alike: &[Ended]| {

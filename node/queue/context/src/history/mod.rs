@@ -310,7 +310,6 @@ fn write(
 }
 
 /// Whether the event is the result of a delivery attempt.
-#[must_use]
 pub fn is_answer(trace_event: &TraceEvent) -> bool {
     let kinds = ["delivered", "deferred", "in_doubt", "rejected"];
     kinds.contains(&trace_event.kind.as_str()) && trace_event.fate.is_empty()
@@ -322,12 +321,10 @@ pub const LINK_MADE: &str = "link_made";
 pub const LINK_USED: &str = "link_used";
 pub const LINK_REVOKED: &str = "link_revoked";
 
-#[must_use]
 pub fn is_reading(trace_event: &TraceEvent) -> bool {
     [READ, LINK_MADE, LINK_USED, LINK_REVOKED].contains(&trace_event.kind.as_str())
 }
 
-#[must_use]
 pub fn trace_event(kind: &str) -> TraceEvent {
     TraceEvent {
         kind: kind.into(),
@@ -335,7 +332,6 @@ pub fn trace_event(kind: &str) -> TraceEvent {
     }
 }
 
-#[must_use]
 pub fn about(kind: &str, message: MessageId) -> TraceEvent {
     TraceEvent {
         message: message.to_bytes().to_vec().into(),

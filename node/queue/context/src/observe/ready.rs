@@ -11,7 +11,6 @@ pub struct Check {
 }
 
 impl Check {
-    #[must_use]
     pub fn that(name: &'static str, is_met: bool, why: &'static str) -> Self {
         let outcome = if is_met { Ok(()) } else { Err(why) };
         Self { name, outcome }

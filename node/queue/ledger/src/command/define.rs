@@ -43,7 +43,6 @@ macro_rules! define_commands {
             pub const VERBS: &'static [&'static str] = &[$($name),*];
 
             /// The name of the command, for logs and metrics.
-            #[must_use]
             pub fn verb(&self) -> &'static str {
                 match self {
                     $(Self::$verb { .. } => $name,)*
@@ -59,14 +58,12 @@ macro_rules! define_commands {
             }
 
             /// The body that must be durable on a node before the command enters its log.
-            #[must_use]
             pub fn body(&self) -> Option<&BodyRef> {
                 match self {
                     $(Self::$verb $({ $($field),* })? => $body,)*
                 }
             }
 
-            #[must_use]
             pub fn repeat(&self) -> Repeat {
                 match self {
                     $(Self::$verb $({ $($field),* })? => $repeat,)*

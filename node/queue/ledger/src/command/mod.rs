@@ -85,7 +85,6 @@ with_mail_commands! {}
 
 impl Command {
     /// Describes the command for the audit, which shows the domain separately. The proposer may append details.
-    #[must_use]
     pub fn sentence(&self) -> String {
         self.says().unwrap_or_else(|| self.verb().to_owned())
     }

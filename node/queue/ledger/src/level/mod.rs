@@ -277,7 +277,6 @@ pub fn fit(envelope: &mut Envelope, level: u32) {
 impl Command {
     /// The level that the command needs with these values. A new command or field gets the level that the next
     /// release brings, never one that was released: versions of that level do not know it, and would stop.
-    #[must_use]
     pub fn level(&self) -> u32 {
         self.needs()
     }

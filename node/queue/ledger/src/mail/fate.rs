@@ -43,19 +43,16 @@ impl State {
     ];
     pub const UNDELIVERED: [Self; 3] = [Self::Bounced, Self::Dropped, Self::Discarded];
 
-    #[must_use]
     pub fn is_finished(self) -> bool {
         Self::FINISHED.contains(&self)
     }
 
     /// The keyword in JSON and in the API.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
 
     /// The state with this word. Words of older versions count too.
-    #[must_use]
     pub fn named(word: &str) -> Option<Self> {
         match word.to_ascii_lowercase().as_str() {
             "held" => Some(Self::Queued),
@@ -65,7 +62,6 @@ impl State {
     }
 
     /// The title of a list.
-    #[must_use]
     pub fn title(self) -> &'static str {
         match self {
             Self::Queued => "Queued",
@@ -80,7 +76,6 @@ impl State {
     }
 
     /// Of these recipients, those that ended in this state.
-    #[must_use]
     pub fn recipients(self, counts: &FateCounts) -> u64 {
         match self {
             Self::Queued | Self::Refused | Self::OnHold | Self::Deleted => 0,
@@ -92,7 +87,6 @@ impl State {
     }
 
     /// Of these finished messages, those that are listed in this state.
-    #[must_use]
     pub fn messages(self, counts: &crate::FinishedCounts) -> u64 {
         match self {
             Self::Queued | Self::Refused | Self::OnHold | Self::Deleted => 0,
@@ -104,7 +98,6 @@ impl State {
     }
 
     /// The word in older interfaces, which must not change.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Queued => "held",
@@ -162,7 +155,6 @@ pub enum Silence {
 
 impl Fate {
     /// The text for people, without a leading "bounced: " or "dropped: ".
-    #[must_use]
     pub fn reason(&self) -> String {
         match self {
             Self::Delivered => "delivered".to_owned(),
@@ -176,7 +168,6 @@ impl Fate {
         }
     }
 
-    #[must_use]
     pub fn state(&self) -> State {
         match self {
             Self::Delivered => State::Delivered,
@@ -188,7 +179,6 @@ impl Fate {
 
     /// Whether only the customer can learn of the loss: the mail expired and its sender gets no expected bounce, or a
     /// redelivery expired.
-    #[must_use]
     pub fn is_missed(&self) -> bool {
         matches!(self, Self::Dropped { cause: Cause::Expired, why } if why.is_unexpected())
             || self.is_expired_redelivery()
@@ -234,7 +224,6 @@ impl fmt::Display for Fate {
 
 impl Cause {
     /// The keyword in JSON and in the API.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -253,7 +242,6 @@ impl fmt::Display for Cause {
 impl Silence {
     /// Why the sender would not be notified if this recipient failed now. `None`: it would be. `is_spam`: the
     /// primary's last answer was a refusal as spam. `level` is the cluster's feature level.
-    #[must_use]
     pub fn for_recipient(
         envelope: &Envelope,
         recipient: u32,
@@ -293,7 +281,6 @@ impl Silence {
     }
 
     /// Whether the sender expects a notification.
-    #[must_use]
     pub fn is_unexpected(self) -> bool {
         match self {
             Self::Forged | Self::Spam | Self::Unreachable => true,
@@ -302,7 +289,6 @@ impl Silence {
     }
 
     /// The keyword in JSON and in the API.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }

@@ -39,7 +39,6 @@ pub fn may_leave(kv: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Lea
 }
 
 impl Leaving {
-    #[must_use]
     pub fn clearance(self) -> Option<Clearance> {
         match self {
             Self::Cleared(clearance) => Some(clearance),
@@ -47,7 +46,6 @@ impl Leaving {
         }
     }
 
-    #[must_use]
     pub fn stop(&self) -> Option<Stop> {
         match self {
             Self::Stopped(stop) => Some(*stop),

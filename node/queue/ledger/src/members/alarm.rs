@@ -24,7 +24,6 @@ pub fn stored(kv: &dyn KvRead) -> Result<AlarmsRow, KvError> {
 }
 
 /// Whether an operator's target gets alarms. The JSON format promises its readers a domain, and an alarm has none.
-#[must_use]
 pub fn is_sent_to(target: &Target) -> bool {
     target.confirmed && target.kind() != TargetKind::Json
 }

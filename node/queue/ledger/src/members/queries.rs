@@ -69,7 +69,6 @@ impl Restored {
     const RECOVERY_TIME: Duration = Duration::from_secs(24 * 3600);
 
     /// Whether the old nodes are still expected back, so that MX records which name them are no fault.
-    #[must_use]
     pub fn awaits_nodes(self, now: Timestamp) -> bool {
         self.is_rehearsal || now.since(self.at) < Self::RECOVERY_TIME
     }

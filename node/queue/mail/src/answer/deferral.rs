@@ -19,7 +19,6 @@ pub enum Deferral {
 
 impl Deferral {
     /// Reads a recorded answer. A text without a reply code describes a failed connection.
-    #[must_use]
     pub fn classify(reply: &str) -> Self {
         let Some((code, text)) = split(reply) else {
             return Self::Server;

@@ -13,7 +13,6 @@ const IN_A_DATE: &str =
 ///
 /// The ledger computes and stores these values, so any change of them needs a feature level. For the same reason, this
 /// function uses no table of phrases and no table of Unicode.
-#[must_use]
 pub fn likeness(reply: &str) -> u32 {
     let (code, text) = reply.split_once(' ').unwrap_or((reply, ""));
     let tokens = text.split_ascii_whitespace();

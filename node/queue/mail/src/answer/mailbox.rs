@@ -91,7 +91,6 @@ const OF_ACCESS: &[&str] = &[
 ];
 
 /// Whether a recorded answer certainly says that the recipient's mailbox does not exist. Then every node would get it.
-#[must_use]
 pub fn names_unknown_mailbox(reply: &str) -> bool {
     MailboxState::from_reply(reply) == Some(MailboxState::Unknown)
 }
@@ -99,7 +98,6 @@ pub fn names_unknown_mailbox(reply: &str) -> bool {
 impl MailboxState {
     /// Reads a recorded answer, which begins with its code. `None`: another sender, another node or a later message may
     /// get another answer.
-    #[must_use]
     pub fn from_reply(reply: &str) -> Option<Self> {
         let (code, text) = split(reply)?;
         if Subject::classify(Stage::Recipient, code, text) != Subject::Mailbox {

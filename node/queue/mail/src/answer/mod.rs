@@ -98,7 +98,6 @@ impl From<Stage> for Context {
 
 impl Subject {
     /// The subject of an answer. `text` is what follows the reply code.
-    #[must_use]
     pub fn classify(context: impl Into<Context>, code: u16, text: &str) -> Self {
         let Context { stage, has_login } = context.into();
         let words = words(text);
@@ -122,7 +121,6 @@ impl Subject {
 
     /// The subject of a recorded answer, which begins with its code. The command that it answered is not known any
     /// more.
-    #[must_use]
     pub fn of_recorded(reply: &str, has_login: bool) -> Option<Self> {
         let (code, text) = split(reply)?;
         let stage = Stage::Unknown;
@@ -130,13 +128,11 @@ impl Subject {
     }
 
     /// Whether a `5xx` with this subject can be a reason to bounce. With any other subject, the mail stays queued.
-    #[must_use]
     pub fn may_end_mail(self) -> bool {
         matches!(self, Self::Mailbox | Self::Message)
     }
 
     /// Whether the server now gives this answer to all mail, from any sender to any recipient.
-    #[must_use]
     pub fn concerns_all_mail(self) -> bool {
         match self {
             Self::Mailbox | Self::Message | Self::Recipients | Self::MailboxRate => false,
@@ -149,7 +145,6 @@ impl Subject {
     }
 
     /// Whether a server that ends the session with this answer counts as down. A server that limits the rate is up.
-    #[must_use]
     pub fn is_outage(self) -> bool {
         self != Self::Rate && self.concerns_all_mail()
     }
@@ -157,7 +152,6 @@ impl Subject {
 
 impl Demand {
     /// The end of a sentence that begins with "the server".
-    #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
             Self::SenderPolicy => "checks SPF or DMARC for mail that this service forwards",
@@ -176,7 +170,6 @@ impl Demand {
     }
 
     /// What the server's owner does about it.
-    #[must_use]
     pub fn fix(self) -> &'static str {
         match self {
             Self::SenderPolicy => "exempt our servers' addresses from SPF and DMARC there",
@@ -198,7 +191,6 @@ impl Demand {
 /// Whether a refusal says that the message is spam or malware. `reply` begins with its code.
 ///
 /// An unproven sender gets no bounce for such a refusal. So the result is false if the answer is ambiguous.
-#[must_use]
 pub fn is_spam(reply: &str) -> bool {
     let Some(text) = reply.get(3..).filter(|_| reply.starts_with('5')) else {
         return false;
@@ -215,7 +207,6 @@ pub fn is_spam(reply: &str) -> bool {
 
 /// Whether a refusal is about the sender. If one of the domain's own people wrote the message here, the server has
 /// [`Demand::OwnSender`]. For any other author, the refusal is valid. `reply` begins with its code.
-#[must_use]
 pub fn is_about_the_sender(reply: &str) -> bool {
     let Some((_, text)) = split(reply) else {
         return false;
@@ -227,7 +218,6 @@ pub fn is_about_the_sender(reply: &str) -> bool {
 }
 
 /// Whether an answer to MAIL says that the session has reached its limit of messages. Then a new session helps.
-#[must_use]
 pub fn is_about_the_session(text: &str) -> bool {
     let phrases = [
         " per connection ",

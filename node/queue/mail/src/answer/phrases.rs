@@ -53,7 +53,6 @@ pub(super) mod switch {
     }
 
     impl NoPhrases {
-        #[must_use]
         pub fn in_this_thread() -> Self {
             let were_empty = IN_THREAD.replace(true);
             Self { were_empty }

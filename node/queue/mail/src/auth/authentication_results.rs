@@ -7,7 +7,6 @@ const NAME: &[u8] = b"Authentication-Results";
 
 /// Writes the field from `results`, such as `mx1.example; spf=pass smtp.mailfrom=a.example`. Each result gets a
 /// line of its own.
-#[must_use]
 pub fn field(results: &str) -> String {
     format!(
         "Authentication-Results: {}\r\n",

@@ -27,7 +27,6 @@ pub struct CanonicalBody {
 }
 
 impl CanonicalBody {
-    #[must_use]
     pub fn new(form: Form) -> Self {
         Self {
             form,

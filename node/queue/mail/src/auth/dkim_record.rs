@@ -15,7 +15,6 @@ pub enum PublishedKey {
 }
 
 /// The record to publish. `public_key` is an RSA key in Base64.
-#[must_use]
 pub fn record(domain: &Domain, selector: &str, public_key: &str) -> TxtRecord {
     TxtRecord {
         name: format!("{selector}._domainkey.{}", domain.own_name()),
@@ -24,7 +23,6 @@ pub fn record(domain: &Domain, selector: &str, public_key: &str) -> TxtRecord {
 }
 
 /// Checks whether `texts`, the TXT records of the selector, publish this key.
-#[must_use]
 pub fn find(texts: &[String], public_key: &str) -> PublishedKey {
     match texts {
         [] => PublishedKey::Nothing,

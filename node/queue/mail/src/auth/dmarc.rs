@@ -190,7 +190,6 @@ impl Policy {
     }
 
     /// Whether `domain`, which has passed SPF or DKIM, is aligned with the From domain (section 4.4).
-    #[must_use]
     pub fn aligns(&self, method: Method, domain: &Domain) -> bool {
         let mode = self.record.tag(match method {
             Method::Spf => "aspf",
@@ -208,7 +207,6 @@ impl Policy {
 
 /// The registrable domain, by the public suffix list. Each crate that calls `psl` compiles the whole list again,
 /// so only this function does.
-#[must_use]
 pub fn registered(name: &str) -> &str {
     psl::domain_str(name).unwrap_or(name)
 }

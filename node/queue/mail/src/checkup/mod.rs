@@ -31,7 +31,6 @@ const HOSTS_MAX: usize = 10;
 
 /// How many of the cluster's hosts a zone should name. `configured` is what the operator or the plan set; 0 means that
 /// neither did.
-#[must_use]
 pub fn hosts_wanted(configured: u32) -> usize {
     match configured {
         0 => HOSTS_DEFAULT,
@@ -174,12 +173,10 @@ impl Finding {
     }
 
     /// Whether the operator has to fix this, and not the customer.
-    #[must_use]
     pub fn is_ours(&self) -> bool {
         self.about == About::Node
     }
 
-    #[must_use]
     pub fn is_about_primary(&self) -> bool {
         self.about == About::Primary
     }
@@ -187,7 +184,6 @@ impl Finding {
 
 impl Evidence {
     /// The MX hosts that are nodes, each with the node's own name.
-    #[must_use]
     pub fn named_nodes(&self) -> Vec<(&str, &str)> {
         let Mail::Exchangers(list) = &self.mail else {
             return Vec::new();
@@ -261,7 +257,6 @@ impl Evidence {
 }
 
 /// Whether the host of an MX record says that the domain takes no mail (RFC 7505).
-#[must_use]
 pub fn is_null(host: &str) -> bool {
     matches!(host, "" | ".")
 }

@@ -11,7 +11,6 @@ use crate::routing::sts::Mode;
 const LOOK_AGAIN: &str = "look again; if it stays so, look at the name servers of its domain";
 
 /// All findings, the worst first.
-#[must_use]
 pub fn judge(evidence: &Evidence) -> Vec<Finding> {
     let mut found = vec![reachability(evidence)];
     let mut of_nodes = Vec::new();

@@ -36,7 +36,6 @@ impl fmt::Display for TxtRecord {
 
 /// The records that publish `addresses` under `name`. If they do not fit into one record, the record of `name`
 /// includes others. Without addresses there is none, because it would forbid all mail.
-#[must_use]
 pub fn spf_records(name: &str, addresses: &[IpAddr]) -> Vec<TxtRecord> {
     let mut texts: Vec<String> = Vec::new();
     for address in addresses {

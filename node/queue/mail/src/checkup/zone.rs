@@ -23,7 +23,6 @@ pub struct Preferences {
 impl Preferences {
     /// Gives the nodes a worse preference than all `others`, the MX records that name no node. `ours` is the best
     /// preference that a node has in the zone now. It stays if it is worse than the primary's.
-    #[must_use]
     pub fn behind(others: &[Exchanger], primary: Option<&str>, ours: Option<u16>) -> Self {
         let numbers = || others.iter().map(|mx| mx.preference);
         let named = others
@@ -40,7 +39,6 @@ impl Preferences {
     }
 
     /// Gives the nodes a better preference than all `others`, unless one of those has 0.
-    #[must_use]
     pub fn before(others: &[Exchanger], ours: Option<u16>) -> Self {
         let best = others.iter().map(|mx| mx.preference).min();
         let is_before = |ours: &u16| best.is_none_or(|best| *ours < best);
@@ -96,7 +94,6 @@ impl fmt::Display for Record {
 
 impl Zone<'_> {
     /// The records of [`Self::lines`] that are not in comments.
-    #[must_use]
     pub fn records(&self) -> Vec<Record> {
         let mut records = match self.leaves {
             Leaves::Delivered => self.server_records(),
@@ -141,7 +138,6 @@ impl Zone<'_> {
     }
 
     /// The lines to add, in the format of BIND. `names_commands`: the comments may refer to the command line.
-    #[must_use]
     pub fn lines(&self, names_commands: bool) -> String {
         let mut text = self.primary_lines();
         let mut line = |line: String| text.push_str(&(line + "\n"));

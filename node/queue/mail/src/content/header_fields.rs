@@ -20,7 +20,6 @@ pub fn named<'a>(mut content: &'a [u8], name: &'a str) -> impl Iterator<Item = &
 
 /// How often the `h=` of a DKIM signature in `content` lists this name, at most. If the message has fewer such fields,
 /// adding one breaks the signature (RFC 6376 section 5.4.2).
-#[must_use]
 pub fn times_signed(content: &[u8], name: &str) -> usize {
     let times = |field: &[u8]| {
         let (_, value) = split(field)?;
@@ -68,7 +67,6 @@ pub(crate) fn remove(content: &mut Vec<u8>, is_unwanted: impl Fn(&[u8]) -> bool)
 
 /// `content`, with the lines of its header section folded to the length that every server takes. Otherwise a later
 /// server would break them, and the signature with them.
-#[must_use]
 pub fn folded(mut content: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(content.len());
     while let Some(field) = field_length(content).and_then(|length| content.split_off(..length)) {

@@ -3,7 +3,6 @@
 use crate::{MessageId, Timestamp};
 
 /// The text that keeps the first line of the content out of the trace line, as in Postfix.
-#[must_use]
 pub fn guard(content: &[u8]) -> &'static str {
     let quotes = content.iter().take_while(|byte| **byte == b'>').count();
     match content.first() {
@@ -17,7 +16,6 @@ pub fn guard(content: &[u8]) -> &'static str {
 
 /// The header fields that a message must have and that its sender left out (RFC 6409 sections 8.2 and 8.3). Large
 /// providers refuse mail without them.
-#[must_use]
 pub fn missing(header: &[u8], id: MessageId, host: &str, at: Timestamp) -> String {
     let mut fields = String::new();
     if !has_field(header, "Date") {

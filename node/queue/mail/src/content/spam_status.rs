@@ -50,13 +50,11 @@ fn is_name(text: &&str) -> bool {
 }
 
 /// The field with a value on one line. The tests get a line of their own.
-#[must_use]
 pub fn field(status: &str) -> String {
     format!("{NAME}: {}\r\n", status.replace(" tests=", "\r\n\ttests="))
 }
 
 /// Whether adding an `X-Spam-Status` field would break a DKIM signature in this header section.
-#[must_use]
 pub fn breaks_signature(header: &[u8]) -> bool {
     header_fields::times_signed(header, NAME) > header_fields::named(header, NAME).count()
 }

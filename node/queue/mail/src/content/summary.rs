@@ -15,7 +15,6 @@ impl Summary {
     /// A longer text is cut.
     pub const FIELD_BYTES_MAX: usize = 255;
 
-    #[must_use]
     pub fn texts(&self) -> [&str; 4] {
         [&self.from_name, &self.from_address, &self.to, &self.subject]
     }

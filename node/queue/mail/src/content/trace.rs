@@ -27,7 +27,6 @@ pub struct Arrival<'a> {
 /// A primary behind a backup MX takes the sender's address from this line: Microsoft 365 with enhanced filtering,
 /// Google Workspace with an inbound gateway, rspamd with `external_relay`. The form
 /// `from HELO (NAME [ADDRESS]) by` is Postfix's. SpamAssassin scores mail if the name is missing (`RDNS_NONE`).
-#[must_use]
 pub fn received(a: &Arrival<'_>) -> String {
     let literal = match a.client.parse().map(|client: IpAddr| client.to_canonical()) {
         // An IPv4-mapped address is written as IPv4, because SPF would fail for the mapped form.
@@ -59,7 +58,6 @@ pub fn received(a: &Arrival<'_>) -> String {
 /// signs of a mail loop (RFC 5321 section 6.3).
 ///
 /// The cluster writes no `Return-Path` line. The final delivery system does that (RFC 5321 section 4.4).
-#[must_use]
 pub fn hops(header: &[u8], ours: &[Domain]) -> Hops {
     let mut hops = Hops::default();
     let mut field: Option<Vec<u8>> = None;

@@ -39,7 +39,6 @@ pub struct Original<'a> {
 }
 
 /// Writes the notification. Lines end with CRLF.
-#[must_use]
 pub fn write(merged: &Merged<'_>) -> Written {
     let count = merged.messages.len();
     let (happened, end) = match merged.kind {

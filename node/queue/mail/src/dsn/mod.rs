@@ -105,7 +105,6 @@ pub struct Written {
 
 /// Whether the sender gets a notification of `kind` for this recipient. Without NOTIFY, a failure is reported and a
 /// delay may be; with `NEVER`, neither is (RFC 3461 section 4.1). A success is reported only on request.
-#[must_use]
 pub fn is_due(reverse_path: &ReversePath, recipient: &Recipient, kind: Kind) -> bool {
     has_address(reverse_path)
         && match (recipient.notify, kind) {
@@ -119,14 +118,12 @@ pub fn is_due(reverse_path: &ReversePath, recipient: &Recipient, kind: Kind) -> 
 
 /// Whether a notification can be sent to the reverse-path. `<postmaster>` without a domain has a meaning only on the
 /// host where it was written.
-#[must_use]
 pub fn has_address(reverse_path: &ReversePath) -> bool {
     matches!(reverse_path, ReversePath::Mailbox(sender) if sender.domain().is_some())
 }
 
 /// Whether the sender asked for the whole message, and it can be returned whole. A sender who is not proven gets only
 /// the header section: otherwise an attacker could have the cluster send any content to a stranger.
-#[must_use]
 pub fn returns_whole(kind: Kind, original: &Envelope) -> bool {
     kind == Kind::Failed
         && original.ret == Some(Ret::Full)
@@ -138,7 +135,6 @@ pub fn returns_whole(kind: Kind, original: &Envelope) -> bool {
 }
 
 /// Writes a notification. Lines end with CRLF.
-#[must_use]
 pub fn write(report: &Report<'_>, returned: Returned<'_>) -> Written {
     // UTF-8 is sent as it is only to an address that needs SMTPUTF8 itself.
     let global = !report.to.as_str().is_ascii();

@@ -51,19 +51,16 @@ impl Blocklist {
     }
 
     /// The zone without its key, for operators and customers.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// The provider's registered domain, for replies to SMTP clients. It never contains a key.
-    #[must_use]
     pub fn provider(&self) -> &str {
         registered(&self.name)
     }
 
     /// The name to look up: the address in reverse order, and then the zone (sections 2.1 and 2.4).
-    #[must_use]
     pub fn question(&self, address: IpAddr) -> String {
         let parts: Vec<String> = match address {
             IpAddr::V4(ip) => ip.octets().iter().rev().map(u8::to_string).collect(),
@@ -76,7 +73,6 @@ impl Blocklist {
     }
 
     /// Replaces the zone in `text` with the name that has no key.
-    #[must_use]
     pub fn hide_key(&self, text: &str) -> String {
         text.replace(&self.zone, &self.name)
     }

@@ -44,13 +44,11 @@ impl Network {
     }
 
     /// The network of `address` with this prefix length. `None`: the prefix is longer than the address.
-    #[must_use]
     pub fn around(address: IpAddr, prefix: u8) -> Option<Self> {
         Some(Self(IpNet::new(address, prefix).ok()?.trunc()))
     }
 
     /// An IPv4 client on an IPv6 socket counts as an IPv4 client.
-    #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
     }
@@ -64,7 +62,6 @@ impl fmt::Display for Network {
 
 /// The address or network that counts as one client. An IPv6 customer has at least a /64, so limits on single IPv6
 /// addresses would have no effect.
-#[must_use]
 pub fn client(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(v6) => Ipv6Net::new_assert(v6, 64).network().into(),

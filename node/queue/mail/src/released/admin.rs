@@ -2,50 +2,42 @@
 //! send them as fields (`proto/admin.proto`).
 
 /// Whether an error means that the thing to add exists. `has_code`: the gRPC code is `AlreadyExists`.
-#[must_use]
 pub fn exists(has_code: bool, why: &str) -> bool {
     has_code && !why.contains("the order is not proven")
         || why == "notices go to this address already; nothing was changed"
 }
 
 /// Whether an error means that a recipient list could not be fetched.
-#[must_use]
 pub fn is_not_fetched(why: &str) -> bool {
     why.contains("the old list stays")
 }
 
 /// Whether an error means that the node has not opened its data yet.
-#[must_use]
 pub fn is_starting(why: &str) -> bool {
     why.starts_with("this node waits before it opens its data")
 }
 
 /// Whether a `NotFound` error is a whole sentence.
-#[must_use]
 pub fn stands_alone(why: &str) -> bool {
     why.starts_with("No ")
 }
 
 /// The kind of thing that a `NotFound` error is about, such as `domain`.
-#[must_use]
 pub fn missing(why: &str) -> Option<&str> {
     Some(why.strip_prefix("No such ")?.split_once('.')?.0)
 }
 
 /// What a node's removal would mean, from the last step of its dry run.
-#[must_use]
 pub fn consequence(step: &str) -> &str {
     step.trim_start_matches("dry run: nothing was changed. ")
 }
 
 /// Whether a recipient is on hold because no node has a good copy of the message.
-#[must_use]
 pub fn is_damaged(last_reply: &str) -> bool {
     last_reply.starts_with("damaged:")
 }
 
 /// The sentence about a fate without the fate's name.
-#[must_use]
 pub fn fate_reason<'a>(fate: &str, says: &'a str) -> &'a str {
     says.strip_prefix(&format!("{fate}: ")).unwrap_or(says)
 }
@@ -53,7 +45,6 @@ pub fn fate_reason<'a>(fate: &str, says: &'a str) -> &'a str {
 /// Whether the author of an audit entry includes this name. All versions store the author as one text: `ann (operator)`
 /// came from another machine, `root (uid 0)` used the node's socket, and in `ann (root (uid 0)), at n1` root ran the
 /// command for ann.
-#[must_use]
 pub fn is_by(name: &str, author: &str) -> bool {
     let mut who = author.rsplit_once(", at ").map_or(author, |(who, _)| who);
     while let Some((first, rest)) = who.split_once(" (") {

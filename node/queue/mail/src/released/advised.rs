@@ -4,7 +4,6 @@ use crate::advised::FIX_SEPARATOR;
 use crate::{Advised, Domain};
 
 /// Splits the error text of a peer or of a gRPC status into reason and fix.
-#[must_use]
 pub fn advised(text: &str) -> Advised {
     match text.split_once(FIX_SEPARATOR) {
         Some((why, fix)) => Advised::new(why, fix),
@@ -13,7 +12,6 @@ pub fn advised(text: &str) -> Advised {
 }
 
 /// Completes the commands in a fix, which the row of a zone stores without the program's name and the domain.
-#[must_use]
 pub fn for_operators(fix: &str, domain: &Domain) -> String {
     let name = domain.to_unicode();
     fix.replace("`domain dns`", &format!("`holdfast domain dns {name}`"))

@@ -15,7 +15,6 @@ pub enum AccountAct {
 }
 
 /// The name of the account that the sentence is about, and what happened to it.
-#[must_use]
 pub fn account(sentence: &str) -> Option<(String, AccountAct)> {
     let (name, change) = sentence.strip_prefix("account ")?.split_once(": ")?;
     let domains = ["added for [", "domains set to ["]
@@ -31,18 +30,15 @@ pub fn account(sentence: &str) -> Option<(String, AccountAct)> {
     Some((name.to_owned(), act))
 }
 
-#[must_use]
 pub fn is_primary_set(sentence: &str) -> bool {
     sentence.starts_with("primary set to ")
 }
 
-#[must_use]
 pub fn is_erasure(sentence: &str) -> bool {
     sentence.starts_with("domain erased")
 }
 
 /// The number of the `Disposal` in `proto/ledger.proto`, for an entry about a manual change to mail.
-#[must_use]
 pub fn disposal(sentence: &str) -> Option<i32> {
     let words = "requeue discard bounce hold release delete undelete redeliver dismiss purge";
     let mut numbered = (1..).zip(words.split(' '));

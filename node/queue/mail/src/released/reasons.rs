@@ -3,7 +3,6 @@
 use crate::checkup::About;
 use crate::down_reason::{DownReason, MAIL_IS_KEPT};
 
-#[must_use]
 pub fn down_reason(stored: &str) -> DownReason {
     DownReason {
         cause: stored.trim_end_matches(MAIL_IS_KEPT).to_owned(),
@@ -12,12 +11,10 @@ pub fn down_reason(stored: &str) -> DownReason {
 }
 
 /// Whether `stored` is the ledger's record of `reason`. The ledger keeps only the beginning of a long reason.
-#[must_use]
 pub fn is_record_of(stored: &str, reason: &str) -> bool {
     reason.starts_with(stored)
 }
 
-#[must_use]
 pub fn finding_about(what: &str) -> About {
     if what.starts_with("our own ") {
         About::Node

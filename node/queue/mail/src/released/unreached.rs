@@ -30,7 +30,6 @@ const PHRASES: &[(&str, Unreached)] = &[
 ];
 
 impl Unreached {
-    #[must_use]
     pub fn from_text(stored: &str) -> Self {
         let text = stored.to_ascii_lowercase();
         let found = PHRASES.iter().find(|(phrase, _)| text.contains(*phrase));

@@ -2,13 +2,11 @@
 //! sentences in the operators' words, with no type. All other texts are worded where they are made.
 
 /// The fix of a finding, for the page that shows the DNS records below it.
-#[must_use]
 pub fn fix_on_dns_page(fix: &str) -> String {
     finding_for_customers(&fix.replace("the lines of `domain dns`", "the records below"))
 }
 
 /// Removes each `(os error 111)`. The words before it say the same.
-#[must_use]
 pub fn without_error_numbers(text: &str) -> String {
     let mut pieces = text.split(" (os error ");
     let mut plain = pieces.next().unwrap_or_default().to_owned();
@@ -20,7 +18,6 @@ pub fn without_error_numbers(text: &str) -> String {
 }
 
 /// A stored or received finding, in the words that customers know. Never for a text that quotes a server.
-#[must_use]
 pub fn finding_for_customers(text: &str) -> String {
     const PHRASES: [(&str, &str); 4] = [
         ("the lines of `domain dns`", "the records on the page DNS"),

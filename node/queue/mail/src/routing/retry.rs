@@ -14,7 +14,6 @@ pub const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 /// The wait before attempt number `attempt` (the first retry is 1). It doubles from [`RETRY_DELAY_MIN`] to
 /// [`RETRY_DELAY_MAX`]. `jitter` sets the last quarter, so that messages that were deferred together are not all
 /// retried in the same second.
-#[must_use]
 pub fn delay(attempt: u32, jitter: u32) -> Duration {
     let full = doubling(RETRY_DELAY_MIN, RETRY_DELAY_MAX, attempt);
     full * 3 / 4 + full / 4 * (jitter % 1024) / 1024
@@ -25,7 +24,6 @@ pub fn delay(attempt: u32, jitter: u32) -> Duration {
 const GREYLISTING_DELAYS: [u64; 4] = [5, 60, 240, 300];
 
 /// Like [`delay`], after an answer about one message or its mailbox. `jitter` adds up to a sixteenth.
-#[must_use]
 pub fn greylisting_delay(attempt: u32, jitter: u32) -> Duration {
     match GREYLISTING_DELAYS.get(attempt.saturating_sub(1) as usize) {
         Some(seconds) => {
@@ -43,7 +41,6 @@ const EXTERNAL_DELAY_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// The wait before attempt number `attempt` (the first retry is 1) at an external server: 5, 10, 20, 40 minutes and
 /// so on. It has no jitter, because every replica must compute the same value.
-#[must_use]
 pub fn external_delay(attempt: u32) -> Duration {
     doubling(EXTERNAL_DELAY_MIN, EXTERNAL_DELAY_MAX, attempt)
 }
@@ -53,7 +50,6 @@ const NOTICE_DELAY_MIN: Duration = Duration::from_secs(5);
 const NOTICE_DELAY_MAX: Duration = Duration::from_secs(3600);
 
 /// The wait before attempt number `attempt` at the target of a notice: 5, 10, 20 seconds and so on, without jitter.
-#[must_use]
 pub fn notice_delay(attempt: u32) -> Duration {
     doubling(NOTICE_DELAY_MIN, NOTICE_DELAY_MAX, attempt)
 }
@@ -65,7 +61,6 @@ const DOUBT_DELAY_MIN: Duration = Duration::from_secs(30 * 60);
 const DOUBT_DELAY_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// The wait after `doubts` attempts with an unknown result: half an hour, then one, two and four hours.
-#[must_use]
 pub fn doubt_delay(doubts: u32) -> Duration {
     doubling(DOUBT_DELAY_MIN, DOUBT_DELAY_MAX, doubts)
 }
@@ -75,7 +70,6 @@ const DEMAND_DELAY_MIN: Duration = Duration::from_secs(60);
 const DEMAND_DELAY_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// The wait before attempt number `attempt` at a server that refuses this cluster as a forwarder, not the message.
-#[must_use]
 pub fn demand_delay(attempt: u32) -> Duration {
     doubling(DEMAND_DELAY_MIN, DEMAND_DELAY_MAX, attempt)
 }

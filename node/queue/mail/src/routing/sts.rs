@@ -75,7 +75,6 @@ impl Policy {
     }
 
     /// Whether an `mx` pattern matches the host. A wildcard stands for exactly one label (RFC 8461 section 4.1).
-    #[must_use]
     pub fn names(&self, host: &str) -> bool {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         self.mx
@@ -89,7 +88,6 @@ impl Policy {
 
 /// The id of the current policy, from the TXT records of `_mta-sts`. Other texts are ignored, and exactly one record
 /// must remain (RFC 8461 section 3.1).
-#[must_use]
 pub fn policy_id(texts: &[String]) -> Option<&str> {
     let versioned = texts.iter().filter_map(|text| text.strip_prefix("v=STSv1"));
     let mut records = versioned.filter_map(|rest| rest.trim_start().strip_prefix(';'));

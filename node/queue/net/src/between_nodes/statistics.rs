@@ -52,7 +52,6 @@ struct State {
 
 impl Statistics {
     /// The segments of the last five to ten minutes.
-    #[must_use]
     pub fn segments(&self) -> Segments {
         let mut state = self.0.lock();
         state.end_old_period();
@@ -60,7 +59,6 @@ impl Statistics {
     }
 
     /// Whether a connection with BBR has opened since the last call.
-    #[must_use]
     pub fn take_new_bbr_connection(&self) -> bool {
         std::mem::take(&mut self.0.lock().has_new_bbr_connection)
     }

@@ -131,7 +131,6 @@ impl Resolver {
     }
 
     /// A client without name servers, for a library that wants one although it gets its records from this resolver.
-    #[must_use]
     pub fn idle_client(&self) -> TokioResolver {
         self.sources().idle_client.clone()
     }
@@ -317,7 +316,6 @@ fn interleaved(v6: &[IpAddr], v4: &[IpAddr]) -> Vec<IpAddr> {
 
 impl Addresses {
     /// A result without any answer.
-    #[must_use]
     pub fn unknown(why: &dyn std::fmt::Display) -> Self {
         Self {
             known: Vec::new(),
@@ -369,7 +367,6 @@ fn without_records(error: NetError) -> io::Result<Answer> {
 
 /// The name of a host in the form for DNS, TLS and HTTP: non-ASCII characters are encoded (RFC 5890). Text that is not
 /// a name stays unchanged.
-#[must_use]
 pub fn ascii(host: &str) -> String {
     if host.is_ascii() {
         host.to_owned()

@@ -151,7 +151,6 @@ impl ClusterServer {
 
     /// The machines that have asked for a node of the cluster `former` within the last minute. The listener watches
     /// for them from the first call of this function on.
-    #[must_use]
     pub fn callers_of(&self, former: [u8; 16]) -> Vec<IpAddr> {
         self.former.lock().watch(former, Instant::now())
     }

@@ -25,7 +25,6 @@ pub struct Tlsa {
 
 impl Dane {
     /// If no record is usable, TLS is required, with any certificate (section 2.2).
-    #[must_use]
     pub fn is_usable(&self) -> bool {
         self.records.iter().any(|tlsa| {
             let has_its_length = matches!(

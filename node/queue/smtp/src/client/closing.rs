@@ -54,13 +54,11 @@ pub enum Loss {
 
 impl Closed {
     /// Whether the connection was lost before the primary had greeted.
-    #[must_use]
     pub fn is_before_greeting(&self) -> bool {
         matches!(self, Self::Lost { awaited, .. } if *awaited == Some(Timeout::Banner))
     }
 
     /// Whether the primary kept the connection open and said nothing.
-    #[must_use]
     pub fn is_silence(&self) -> bool {
         matches!(self, Self::Lost { why, .. } if *why == Loss::TimedOut)
     }

@@ -71,7 +71,6 @@ pub struct Options {
 }
 
 impl Options {
-    #[must_use]
     pub fn new(helo: &str, tls: Tls) -> Self {
         Self {
             helo: helo.to_owned(),
@@ -225,7 +224,6 @@ impl Awaited {
 
 impl Session {
     /// A session on a new connection. The primary speaks first.
-    #[must_use]
     pub fn new(options: Options) -> Self {
         let out = options.proxy.as_ref().map(ProxyHeader::to_bytes);
         Self {
@@ -279,7 +277,6 @@ impl Session {
         }
     }
 
-    #[must_use]
     pub fn wait(&self) -> Option<Wait> {
         let timeout = match &self.phase {
             Phase::Body => Timeout::DataBlock,
@@ -293,59 +290,49 @@ impl Session {
     }
 
     /// The primary's greeting. Empty until it has arrived.
-    #[must_use]
     pub fn greeting(&self) -> &str {
         &self.greeting
     }
 
     /// How many recipients the next mail may have. Known when the session is idle.
-    #[must_use]
     pub fn recipients_max(&self) -> usize {
         self.offered.recipients_in_one_mail()
     }
 
     /// Whether the primary sends the notifications that senders request (RFC 3461).
-    #[must_use]
     pub fn has_dsn(&self) -> bool {
         self.offered.dsn
     }
 
     /// Whether the primary was told the original client of the mail with XCLIENT.
-    #[must_use]
     pub fn has_named_client(&self) -> bool {
         self.xclient_sent
     }
 
     /// Whether the primary offers XCLIENT to this host. Known when the session is idle and has not used it.
-    #[must_use]
     pub fn offers_xclient(&self) -> bool {
         !self.offered.xclient.is_empty()
     }
 
-    #[must_use]
     pub fn is_encrypted(&self) -> bool {
         self.encrypted
     }
 
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         self.phase == Phase::Idle
     }
 
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         matches!(self.phase, Phase::Closed(_))
     }
 
     /// Whether the connection was lost, and not closed by either side in good order.
-    #[must_use]
     pub fn is_lost(&self) -> bool {
         matches!(self.phase, Phase::Closed(Closed::Lost { .. }))
     }
 
     /// Whether BDAT was sent, and no reply has shown that the primary understands it. If that is so after the result of
     /// the message, the primary should get DATA in the next sessions.
-    #[must_use]
     pub fn is_chunk_unconfirmed(&self) -> bool {
         self.chunk_unconfirmed
     }

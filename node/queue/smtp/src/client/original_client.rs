@@ -39,7 +39,6 @@ pub struct ClientNames {
 }
 
 impl ClientNames {
-    #[must_use]
     pub fn both(name: HostName) -> Self {
         Self {
             reverse: name.clone(),
@@ -64,7 +63,6 @@ pub struct ProxyHeader {
 impl OriginalClient {
     /// `None` for a message that no client brought, such as a notification of this cluster, and for one of a customer
     /// who logged in. The customer's computer is no mail server, and no primary accepts mail from it.
-    #[must_use]
     pub fn from_envelope(envelope: &Envelope) -> Option<Self> {
         if envelope.is_submitted() {
             return None;
@@ -141,7 +139,6 @@ fn xtext(text: &str) -> String {
 }
 
 impl ProxyHeader {
-    #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         proxy_header(self.client.as_ref().map(|it| it.address), self.primary)
     }

@@ -24,7 +24,6 @@ pub enum Timeout {
 }
 
 impl Timeout {
-    #[must_use]
     pub const fn duration(self) -> Duration {
         const MINUTE: u64 = 60;
         Duration::from_secs(match self {
@@ -37,7 +36,6 @@ impl Timeout {
     }
 
     /// The name of the missing answer, for an error message.
-    #[must_use]
     pub const fn awaited(self) -> &'static str {
         match self {
             Self::Banner => "greeting",

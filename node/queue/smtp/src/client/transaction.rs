@@ -37,7 +37,6 @@ pub struct Outcome {
 
 impl Outcome {
     /// The result of mail whose original client the primary has refused with `reply`. The mail is not sent.
-    #[must_use]
     pub fn of_denied_client(mail: &Mail, reply: &str) -> Self {
         let is_busy = matches!(
             Subject::of_recorded(reply, false),
@@ -64,7 +63,6 @@ impl Outcome {
     }
 
     /// Whether the primary has answered with a rate limit.
-    #[must_use]
     pub fn is_rate_limited(&self) -> bool {
         let mut results = self.results.iter();
         results.any(|result| result.about == Some(Subject::Rate))

@@ -56,7 +56,6 @@ pub struct Options {
 
 impl Options {
     /// Settings for a mail exchanger.
-    #[must_use]
     pub fn new(name: &str, message_bytes_max: u64, tls: bool) -> Self {
         Self {
             name: name.to_owned(),
@@ -222,7 +221,6 @@ pub struct Session {
 }
 
 impl Session {
-    #[must_use]
     pub fn new(options: Options) -> Self {
         Self {
             secure: options.secure,
@@ -254,7 +252,6 @@ impl Session {
     }
 
     /// The client's name in EHLO or HELO, for the trace line.
-    #[must_use]
     pub fn helo(&self) -> &str {
         self.helo.as_deref().unwrap_or("unknown")
     }
@@ -265,20 +262,17 @@ impl Session {
     }
 
     /// Whether a bare CR or a NUL in the current message was replaced. That breaks its signatures.
-    #[must_use]
     pub fn is_content_repaired(&self) -> bool {
         let content = self.transaction.content.as_ref();
         content.is_some_and(|content| content.is_repaired)
     }
 
     /// The user who has logged in.
-    #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }
 
     /// The `with` value of the trace line: RFC 3848 and RFC 6531 section 3.7.3.
-    #[must_use]
     pub fn protocol(&self) -> &'static str {
         if self.user.is_some() {
             // A login always needs TLS.
@@ -298,7 +292,6 @@ impl Session {
     }
 
     /// What the session waits for, and how long it may take.
-    #[must_use]
     pub fn timer(&self) -> Timer {
         let (what, time_max) = match self.state {
             State::Data | State::Chunk { .. } | State::DropChunk { .. } => {
@@ -315,7 +308,6 @@ impl Session {
     }
 
     /// Whether no transaction is open, so that a 421 interrupts nothing.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         matches!(self.state, State::Command | State::Greeting) && !self.transaction.mail
     }

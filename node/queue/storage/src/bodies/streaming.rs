@@ -10,7 +10,6 @@ use rocksdb::WriteBatch;
 use super::{BodyStore, CHUNK_BYTES, END, End, Inner, key};
 
 impl BodyStore {
-    #[must_use]
     pub fn begin(&self, id: MessageId) -> Writer {
         Writer {
             store: self.0.clone(),
@@ -93,7 +92,6 @@ impl Writer {
     }
 
     /// The bytes after the last whole chunk: all of a body that is shorter than one.
-    #[must_use]
     pub fn tail(&self) -> Bytes {
         self.chunk.clone()
     }
@@ -164,7 +162,6 @@ pub struct Reader {
 }
 
 impl Reader {
-    #[must_use]
     pub fn end(&self) -> End {
         self.end
     }

@@ -36,7 +36,6 @@ pub fn ask(
     })
 }
 
-#[must_use]
 pub fn callout_envelope(reverse_path: ReversePath, recipients: Vec<Recipient>) -> Envelope {
     let body = BodyRef {
         id: MessageId::new(now(), random_id()),

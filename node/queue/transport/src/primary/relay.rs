@@ -17,7 +17,6 @@ pub struct Relay {
 }
 
 impl Relay {
-    #[must_use]
     pub fn from_courier(courier: &Courier) -> Option<Self> {
         let (host, port) = courier.relay_via.as_ref()?.rsplit_once(':')?;
         let login = courier
@@ -36,7 +35,6 @@ impl Relay {
         })
     }
 
-    #[must_use]
     pub fn at(host: &str, port: u16) -> Self {
         Self {
             host: host.to_owned(),

@@ -74,7 +74,6 @@ pub enum Unreachable {
 }
 
 impl Unreachable {
-    #[must_use]
     pub fn reason(&self) -> DownReason {
         match self {
             Self::NoSession(NoSession::NotNow(cause) | NoSession::Policy(cause)) => {
@@ -86,7 +85,6 @@ impl Unreachable {
         }
     }
 
-    #[must_use]
     pub fn how(&self) -> Unreached {
         match self {
             Self::NoSession(why) => why.how(),

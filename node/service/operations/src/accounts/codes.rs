@@ -26,7 +26,6 @@ impl Enrolment {
     }
 
     /// The enrolment for a secret that [`Self::new`] has generated before.
-    #[must_use]
     pub fn from_secret(secret: Vec<u8>, account: &str, issuer: &str) -> Self {
         let text = Secret::new(secret.clone().into()).to_base32();
         // Account names have no other characters to escape (see `is_account_name`).
@@ -39,7 +38,6 @@ impl Enrolment {
 }
 
 /// The time step of the code, if that is the current one or the one before or after it.
-#[must_use]
 pub fn code_fits(secret: &[u8], code: &str) -> Option<u64> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
     fits_at(secret, code, since.as_secs())

@@ -146,12 +146,10 @@ pub fn find(cluster: &Cluster, domain: &Domain, id: &IssuerId) -> Result<Option<
 }
 
 /// Each domain has its own, so that one customer's issuer cannot pass a sign-in on to another's.
-#[must_use]
 pub fn redirect_uri(portal_url: &str, domain: &Domain) -> String {
     format!("{portal_url}/sso/{domain}/return")
 }
 
-#[must_use]
 pub fn registration(portal_url: &str, domain: &Domain, issuer: &Issuer) -> Registration {
     Registration {
         domain: Some(domain.clone()),

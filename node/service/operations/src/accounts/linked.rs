@@ -73,13 +73,11 @@ impl From<KvError> for Refused {
 }
 
 /// What the ledger keeps of the claim `sub`.
-#[must_use]
 pub fn subject(sub: &str) -> Subject {
     *blake3::hash(sub.as_bytes()).as_bytes()
 }
 
 /// The id of the console's issuer. Another URL or client ends all links and sessions.
-#[must_use]
 pub fn console_issuer(url: &str, client_id: &str) -> IssuerId {
     let hash = blake3::hash(format!("{url}\0{client_id}").as_bytes());
     std::array::from_fn(|at| hash.as_bytes()[at])

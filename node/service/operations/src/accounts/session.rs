@@ -52,19 +52,16 @@ pub struct Session {
 
 impl SessionKey {
     /// `ca_key` is the cluster's secret: only its nodes have it.
-    #[must_use]
     pub fn new(ca_key: &[u8]) -> Self {
         Self(blake3::derive_key("holdfast 2026 portal sessions", ca_key))
     }
 
     /// The console's own key, so that no session of the portal counts there.
-    #[must_use]
     pub fn for_console(ca_key: &[u8]) -> Self {
         Self(blake3::derive_key("holdfast 2026 console sessions", ca_key))
     }
 
     /// Returns the value of the cookie for a new session.
-    #[must_use]
     pub fn begin(&self, account: &Account, now: Timestamp) -> String {
         self.seal(SESSION, account, now)
     }
@@ -146,7 +143,6 @@ impl SessionKey {
     }
 
     /// The code of a sign-in link. It ends like a session, but after [`LINK_TIME`].
-    #[must_use]
     pub fn link(&self, account: &Account, now: Timestamp) -> String {
         self.seal(LINK, account, now)
     }
@@ -178,13 +174,11 @@ impl SessionKey {
     }
 
     /// The session of a person in an inbox. `text` names the inbox key, whose validity is in the ledger.
-    #[must_use]
     pub fn begin_inbox(&self, text: &str) -> String {
         self.seal_text(INBOX, text)
     }
 
     /// Returns the text that [`Self::begin_inbox`] has sealed, and the session's CSRF token.
-    #[must_use]
     pub fn read_inbox(&self, session: &str) -> Option<(String, String)> {
         Some((self.open_text(INBOX, session)?, self.form_key(session)))
     }
@@ -245,7 +239,6 @@ impl SessionKey {
         String::from_utf8(text.to_vec()).ok()
     }
 
-    #[must_use]
     pub fn is_form_key(session: &Session, given: &str) -> bool {
         blake3::hash(session.form_key.as_bytes()) == blake3::hash(given.as_bytes())
     }

@@ -34,7 +34,6 @@ pub struct RouteChange {
 }
 
 impl RouteChange {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

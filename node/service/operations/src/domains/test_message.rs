@@ -56,7 +56,6 @@ pub enum Outcome {
 
 impl Outcome {
     /// The word for programs.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }

@@ -17,7 +17,6 @@ pub(super) fn new() -> Result<String, Error> {
 }
 
 /// The hash that the ledger stores. Case, separators and look-alike characters do not change it.
-#[must_use]
 pub fn hash(typed: &str) -> [u8; 32] {
     let letters = typed.chars().filter(char::is_ascii_alphanumeric);
     let code = letters.map(|letter| match letter.to_ascii_uppercase() {

@@ -107,7 +107,6 @@ pub fn open<'a>(
 }
 
 /// The address at which a domain's people begin to sign in.
-#[must_use]
 pub fn url(portal_url: &str, domain: &Domain) -> String {
     format!(
         "{}/sso/{}/inbox",

@@ -47,7 +47,6 @@ impl Link {
         Ok(Self { address, code, url })
     }
 
-    #[must_use]
     pub fn hash(&self) -> [u8; 32] {
         code::hash(&self.code)
     }
@@ -78,7 +77,6 @@ impl LinkLifetime {
     }
 
     /// The value for a command that adds keys.
-    #[must_use]
     pub fn expires_at(self) -> Timestamp {
         if self.is_prolonged {
             USUAL_END
@@ -88,7 +86,6 @@ impl LinkLifetime {
     }
 }
 
-#[must_use]
 pub fn sign_in_url(portal_url: &str) -> String {
     format!("{}/inbox/enter", portal_url.trim_end_matches('/'))
 }

@@ -23,7 +23,6 @@ pub const VERBS: [&str; 9] = [
     "purge",
 ];
 
-#[must_use]
 pub fn disposal(verb: &str) -> Option<Disposal> {
     super::named(verb).filter(|_| VERBS.contains(&verb))
 }
@@ -52,7 +51,6 @@ pub fn may_purge(cluster: &Cluster, domain: &Domain) -> Result<bool, KvError> {
 }
 
 impl Action {
-    #[must_use]
     pub fn by_customer(person: &Person, how: Disposal, states: &[State]) -> Self {
         Self {
             how,

@@ -51,14 +51,12 @@ pub struct ActionResult {
 }
 
 /// The error for an action on finished mail below [`level::FATES`], where none is kept.
-#[must_use]
 pub fn needs_upgrade() -> Error {
     Error::conflict("the cluster keeps finished mail only after its upgrade is finalized")
         .with(crate::Fix::KeepFinishedMail)
 }
 
 /// The action with this word, as in `holdfast mail hold`.
-#[must_use]
 pub fn named(word: &str) -> Option<Disposal> {
     word.parse().ok()
 }

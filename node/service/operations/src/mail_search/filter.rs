@@ -52,7 +52,6 @@ impl MailFilter {
         }
     }
 
-    #[must_use]
     pub fn has_finished_states(&self) -> bool {
         self.states.iter().any(|state| state.is_finished())
     }

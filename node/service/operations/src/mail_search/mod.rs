@@ -59,7 +59,6 @@ pub fn list_owner(view: &dyn KvRead, name: &Domain) -> Result<Domain, KvError> {
 }
 
 impl Search {
-    #[must_use]
     pub fn new(rights: Rights, filter: MailFilter) -> Self {
         Self {
             rights,
@@ -69,13 +68,11 @@ impl Search {
     }
 
     /// Finds all that the reader may see, open or finished.
-    #[must_use]
     pub fn all(rights: Rights) -> Self {
         Self::new(rights, MailFilter::in_states(all_states()))
     }
 
     /// Finds the open mail of all domains.
-    #[must_use]
     pub fn open_for_operator() -> Self {
         Self::new(Rights::operator(), MailFilter::default())
     }

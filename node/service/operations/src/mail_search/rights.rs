@@ -36,7 +36,6 @@ enum Reader {
 
 impl Rights {
     /// The envelopes of all domains, and no header.
-    #[must_use]
     pub fn operator() -> Self {
         Self(Reader::Operator)
     }
@@ -63,7 +62,6 @@ impl Rights {
     }
 
     /// One row of each message for this inbox, with only its own addresses.
-    #[must_use]
     pub fn inbox(domain: &Domain, inbox: &Inbox) -> Self {
         Self(Reader::Inbox {
             domain: domain.clone(),
@@ -72,7 +70,6 @@ impl Rights {
     }
 
     /// Whether the reader sees the blind copies of the mail that its company has sent.
-    #[must_use]
     pub fn shows_blind_copies(&self) -> bool {
         match &self.0 {
             Reader::Operator => true,

@@ -66,7 +66,6 @@ impl RowRecipient {
     }
 
     /// This is a blind copy that the reader may not see.
-    #[must_use]
     pub fn is_hidden(&self) -> bool {
         self.address == HIDDEN
     }
@@ -168,7 +167,6 @@ impl MailRow {
         shown.filter_map(|to| Some((to.address.as_str(), to.silence?)))
     }
 
-    #[must_use]
     pub fn queue_entry(&self) -> Option<&QueueEntry> {
         match &self.stage {
             Stage::Open(entry) => Some(entry),
@@ -177,7 +175,6 @@ impl MailRow {
     }
 
     /// What is kept of finished mail.
-    #[must_use]
     pub fn content(&self) -> Option<Content> {
         match self.stage {
             Stage::Finished { content, .. } => Some(content),
@@ -186,26 +183,22 @@ impl MailRow {
     }
 
     /// Whether this domain keeps the content, whatever another domain does.
-    #[must_use]
     pub fn has_content(&self) -> bool {
         matches!(self.content(), None | Some(Content::Kept { .. }))
     }
 
     /// A recipient expired without a notification, and is not dismissed.
-    #[must_use]
     pub fn is_missed(&self) -> bool {
         self.fates().any(Ended::is_missed)
     }
 
     /// `None`: the lifetime is unlimited, or mail in this state does not expire.
-    #[must_use]
     pub fn expires_at(&self, policy: &Policy) -> Option<Timestamp> {
         let end = self.queue_entry()?.expires_at(policy, self.received_at);
         end.filter(|_| matches!(self.state, State::Queued | State::Refused))
     }
 
     /// From, To and Subject. They are empty if they could not be read, and for operators.
-    #[must_use]
     pub fn summary(&self) -> &Summary {
         static UNKNOWN: Summary = Summary {
             from_name: String::new(),

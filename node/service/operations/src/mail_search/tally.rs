@@ -16,7 +16,6 @@ pub struct Tally {
 }
 
 impl Tally {
-    #[must_use]
     pub fn in_state(&self, state: State) -> u64 {
         match state {
             State::Queued => self.queued,

@@ -43,7 +43,6 @@ enum Cursor {
 }
 
 impl Walk {
-    #[must_use]
     pub fn new(search: Search, only: Option<Domain>) -> Self {
         let cursor = if search.filter.has_open_states() {
             Cursor::Start

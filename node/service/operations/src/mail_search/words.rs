@@ -27,7 +27,6 @@ pub fn split(typed: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Words {
-    #[must_use]
     pub fn new(typed: &str) -> Self {
         Self(
             split(typed)
@@ -36,13 +35,11 @@ impl Words {
         )
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The words that are not in From, To or Subject. A decoder can look for them in the content.
-    #[must_use]
     pub fn missing_in(&self, summary: &Summary) -> Vec<String> {
         let header = lines(summary.texts());
         let missing = self.0.iter().filter(|word| !header.contains(word.as_str()));
@@ -50,7 +47,6 @@ impl Words {
     }
 
     /// Whether `text` has all words. A message without a summary always matches, because its header is unknown.
-    #[must_use]
     pub fn are_in(&self, text: &Text) -> bool {
         let Some(header) = &text.header else {
             return true;

@@ -148,7 +148,6 @@ fn admit_new_names(view: &dyn KvRead, draft: &mut Draft) -> Result<(), Error> {
 }
 
 impl Roster {
-    #[must_use]
     pub fn form(&self, mailbox: &str) -> Option<PersonForm> {
         let member = self.0.get(mailbox)?;
         let [aliases, groups] = [false, true].map(|is_group| {
@@ -167,7 +166,6 @@ impl Roster {
     }
 
     /// The groups by address, with the catch-all.
-    #[must_use]
     pub fn groups(&self) -> Vec<Group> {
         let groups = self
             .holders()

@@ -12,7 +12,6 @@ use crate::Error;
 
 impl Roster {
     /// Replaces each person's own alias by that person's mailbox. Keeps the order, and each mailbox once.
-    #[must_use]
     pub fn mailboxes_of(&self, names: &[String]) -> Vec<String> {
         let holders = self.holders();
         let mut seen = BTreeSet::new();
@@ -29,7 +28,6 @@ impl Roster {
     }
 
     /// Those of `mailboxes` that the list of people lacks. Without any name or private address, there is no such list.
-    #[must_use]
     pub fn strangers(&self, mailboxes: &[String]) -> Vec<String> {
         let mut members = self.0.values();
         let is_kept = members.any(|it| !it.name.is_empty() || !it.private.address.is_empty());

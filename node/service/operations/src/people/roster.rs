@@ -81,7 +81,6 @@ impl Roster {
         Ok(roster.with_groups_marked())
     }
 
-    #[must_use]
     pub fn from_inboxes(inboxes: &[Inbox]) -> Self {
         let members = inboxes
             .iter()

@@ -51,7 +51,6 @@ pub fn mailbox(domain: &Domain, text: &str) -> Result<String, Error> {
     })
 }
 
-#[must_use]
 pub fn local_part(domain: &Domain, text: &str) -> Option<String> {
     let text = text.trim().to_lowercase();
     let name = match Address::parse(&text, true)

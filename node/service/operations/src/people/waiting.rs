@@ -28,7 +28,6 @@ fn waits(member: &Member) -> bool {
 }
 
 impl Roster {
-    #[must_use]
     pub fn waiting_addresses(&self) -> WaitingAddresses {
         let waiting = self.0.iter().filter(|(_, it)| waits(it));
         let all = waiting.map(|(mailbox, member)| WaitingAddress {

@@ -49,7 +49,6 @@ pub struct Finding {
 
 impl Subject {
     /// The name that programs read, and that the ledger stores.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -85,12 +84,10 @@ impl Subject {
 }
 
 impl Verdict {
-    #[must_use]
     pub fn word(&self) -> &'static str {
         self.into()
     }
 
-    #[must_use]
     pub fn fix(&self) -> Option<&str> {
         match self {
             Self::Good => None,

@@ -55,13 +55,11 @@ impl Outcome {
         })
     }
 
-    #[must_use]
     pub fn is_good(self) -> bool {
         matches!(self, Self::Delivered | Self::Delivering)
     }
 
     /// The word in the API.
-    #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Delivered => "delivered",

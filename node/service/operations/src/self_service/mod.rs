@@ -26,7 +26,6 @@ pub struct DomainActor<'a> {
 }
 
 impl<'a> DomainActor<'a> {
-    #[must_use]
     pub fn new(cluster: &'a Cluster, person: &'a Person, domain: &'a Domain) -> Self {
         Self {
             cluster,

@@ -39,12 +39,10 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
 
-    #[must_use]
     pub fn passes(self) -> bool {
         matches!(self, Self::Dkim | Self::Spf)
     }

@@ -39,7 +39,6 @@ pub enum KeyState {
 }
 
 impl KeyState {
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }

@@ -83,7 +83,6 @@ impl Message {
 }
 
 impl Recipient {
-    #[must_use]
     pub fn of_ended(to: &Ended) -> Self {
         let reason = match &to.fate {
             Fate::Delivered => Reason::Delivered,
@@ -106,7 +105,6 @@ impl Recipient {
     }
 
     /// A recipient of which only the history knows.
-    #[must_use]
     pub fn of_event(
         address: &str,
         state: Option<State>,
@@ -125,7 +123,6 @@ impl Recipient {
     }
 
     /// Whether the sender may read [`Self::reply`]. Of another customer's server, it learns only what a bounce says.
-    #[must_use]
     pub fn is_reply_for_sender(&self) -> bool {
         self.is_external || matches!(self.reason, Reason::Failed(Cause::Refused, _))
     }

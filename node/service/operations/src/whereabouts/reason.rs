@@ -67,7 +67,6 @@ pub enum Meaning {
 }
 
 impl Reason {
-    #[must_use]
     pub fn of_failure(cause: Cause, reply: &str) -> Self {
         Self::Failed(cause, (!reply.is_empty()).then(|| Meaning::classify(reply)))
     }
@@ -83,7 +82,6 @@ impl Reason {
     }
 
     /// The keyword in JSON.
-    #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Untried => "untried",
@@ -187,13 +185,11 @@ fn is_about_the_size(status: Status) -> bool {
 }
 
 /// The reason of an outage, as the end of a sentence that begins with "the server".
-#[must_use]
 pub fn why_down(how: Unreached) -> &'static str {
     Meaning::Unreached(how).predicate()
 }
 
 /// A negative reply, as the end of a sentence that begins with "the server".
-#[must_use]
 pub fn what_reply_means(reply: &str) -> &'static str {
     Meaning::classify(reply).predicate()
 }

@@ -17,14 +17,12 @@ pub struct FailedTries {
 }
 
 impl FailedTries {
-    #[must_use]
     pub fn at_domain(reports: &[NodeReport], domain: &Domain) -> Self {
         let mut found = Self::by_domain(reports, |name| name == domain.as_str());
         found.remove(domain.as_str()).unwrap_or_default()
     }
 
     /// The tries at each wanted domain, in one pass over the reports.
-    #[must_use]
     pub fn by_domain(
         reports: &[NodeReport],
         is_wanted: impl Fn(&str) -> bool,

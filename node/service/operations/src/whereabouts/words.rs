@@ -35,7 +35,6 @@ pub struct Says {
 
 impl Says {
     /// A sentence without a reason.
-    #[must_use]
     pub fn only(state: impl Into<String>) -> Self {
         let state = state.into();
         Self {
@@ -72,7 +71,6 @@ struct Wording<'a> {
 }
 
 impl Recipient {
-    #[must_use]
     pub fn says(&self, reader: Reader, now: Timestamp) -> Says {
         let wording = Wording {
             to: self,

@@ -43,7 +43,6 @@ pub struct Pages {
 
 impl Pages {
     /// `query`: of the source's URL. If its answers are declared whole, a total alone leads to no further request.
-    #[must_use]
     pub fn new(query: &[Field], is_declared_whole: bool) -> Self {
         Self {
             query: Signs::of_query(query),
@@ -53,17 +52,14 @@ impl Pages {
     }
 
     /// The form of the first page, which [`Page::read`] needs for the later ones.
-    #[must_use]
     pub fn form(&self) -> Option<&Form> {
         self.form.as_ref()
     }
 
-    #[must_use]
     pub fn names(&self) -> usize {
         self.list.names.len()
     }
 
-    #[must_use]
     pub fn records(&self) -> usize {
         self.records
     }

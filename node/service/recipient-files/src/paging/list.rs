@@ -67,7 +67,6 @@ pub enum Gap {
 
 impl Gap {
     /// Whether the fetch was aborted. The other gaps come from the content of the responses.
-    #[must_use]
     pub fn is_failure(&self) -> bool {
         match self {
             Self::PageFailed { .. } | Self::TooLong { .. } | Self::TooSlow { .. } => true,

@@ -52,7 +52,6 @@ impl Entry {
 
     /// Whether the entry is a line of two addresses. Only a person can tell that the second is a private one: a table of
     /// forwardings looks the same.
-    #[must_use]
     pub fn is_guessed(&self) -> bool {
         self.has(Field::Untitled)
     }

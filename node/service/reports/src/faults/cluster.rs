@@ -37,7 +37,6 @@ pub fn faults(status: &StatusReply) -> impl Iterator<Item = &'static ClusterFaul
 }
 
 /// Why the cluster accepts no mail.
-#[must_use]
 pub fn outage(status: &StatusReply) -> Option<&'static ClusterFault> {
     faults(status).find(|fault| fault.gravity == Gravity::Down)
 }

@@ -33,7 +33,6 @@ pub struct EventKinds {
 
 /// Whether nothing is down or degraded, all mail is readable, and no incident needs a person. Refused bounces depend on
 /// other servers, and must not stop a script that waits for the nodes.
-#[must_use]
 pub fn is_healthy(status: &StatusReply) -> bool {
     let of_nodes = status
         .nodes
@@ -49,7 +48,6 @@ pub fn is_healthy(status: &StatusReply) -> bool {
 }
 
 /// The advice to read the runbook of an alert.
-#[must_use]
 pub fn see_runbook(alert: &str) -> String {
     format!("see /usr/share/doc/holdfast/runbooks/{alert}.md")
 }

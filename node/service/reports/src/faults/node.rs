@@ -50,7 +50,6 @@ pub fn faults(node: &NodeStatus) -> impl Iterator<Item = &'static NodeFault> {
     ALL.into_iter().filter(|fault| fault.applies_to(node))
 }
 
-#[must_use]
 pub fn takes_mail(node: &NodeStatus) -> bool {
     let stops_mail = |fault: &&NodeFault| fault.gravity == Gravity::Down && (fault.applies)(node);
     !node.drained && !ALL.iter().any(stops_mail)
@@ -58,13 +57,11 @@ pub fn takes_mail(node: &NodeStatus) -> bool {
 
 impl NodeFault {
     /// What a node lacks while it joins is no fault.
-    #[must_use]
     pub fn applies_to(&self, node: &NodeStatus) -> bool {
         (self.applies)(node) && (self.gravity < Gravity::Degraded || !is_joining(node))
     }
 
     /// The sentence about this fault of `node`, which is one of `all`.
-    #[must_use]
     pub fn text(&self, node: &NodeStatus, all: &[NodeStatus]) -> String {
         if *self == BLOCKED
             && let Some(finding) = blocked::finding(node, all)

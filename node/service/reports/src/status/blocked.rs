@@ -14,7 +14,6 @@ pub struct Finding {
 }
 
 /// Says which servers refuse `node` or cannot be reached from it. `nodes` are all nodes, including that one.
-#[must_use]
 pub fn finding(node: &NodeStatus, nodes: &[NodeStatus]) -> Option<Finding> {
     let name = &node.name;
     let (refusing, unreached): (Vec<_>, Vec<_>) = node.blocked.iter().partition(|it| it.is_refused);

@@ -6,14 +6,12 @@ use holdfast_mail::Timestamp;
 use holdfast_operations::Error;
 use holdfast_report_proto as report;
 
-#[must_use]
 pub fn names(members: &[Member]) -> String {
     let names: Vec<&str> = members.iter().map(|member| &member.name[..]).collect();
     names.join(", ")
 }
 
 /// The progress of a rotation.
-#[must_use]
 pub fn words(rotation: &Rotation) -> String {
     let begun = "A rotation of the certificate authority is under way";
     match (&rotation.not_trusting[..], &rotation.not_using[..]) {

@@ -74,7 +74,6 @@ pub fn judge_for_older_node(status: &mut report::StatusReply) {
 }
 
 /// Whether a new node is still copying the cluster's data. What it lacks meanwhile is no fault.
-#[must_use]
 pub fn is_joining(node: &report::NodeStatus) -> bool {
     node.role == "learner" && node.reachable && !node.disk_low
 }
@@ -168,7 +167,6 @@ fn worst_case(mut by_region: BTreeMap<&str, usize>) -> Vec<usize> {
 }
 
 /// The names of the nodes whose files name no region, if there are any.
-#[must_use]
 pub fn without_region(nodes: &[report::NodeStatus]) -> Option<String> {
     let unknown = nodes.iter().filter(|node| node.region == UNKNOWN_REGION);
     let names = Vec::from_iter(unknown.map(|node| node.name.as_str()));

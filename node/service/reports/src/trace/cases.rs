@@ -22,7 +22,6 @@ pub struct Case {
 }
 
 /// What the history alone says. The events and the cases are in the order of their time.
-#[must_use]
 pub fn cases(story: &[Traced]) -> Vec<Case> {
     let mut cases = Vec::new();
     let mut positions = HashMap::new();

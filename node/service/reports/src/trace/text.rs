@@ -6,7 +6,6 @@ use holdfast_report_proto::{MailTraceReply, Traced};
 use crate::plain;
 
 /// Says why a trace may be incomplete. `narrow` is the advice on how to ask for less.
-#[must_use]
 pub fn gaps(reply: &MailTraceReply, narrow: &str) -> Vec<String> {
     let mut notes = Vec::new();
     for silent in &reply.silent {
@@ -32,7 +31,6 @@ pub fn gaps(reply: &MailTraceReply, narrow: &str) -> Vec<String> {
 }
 
 /// Describes the event in one line, without the Message-ID. `size` is `event.bytes`, formatted.
-#[must_use]
 pub fn words(event: &Traced, size: &str) -> String {
     let from = match event.from.as_deref() {
         None => String::new(),

@@ -44,7 +44,6 @@ pub(crate) const WORDS: &[&[u8]] = &[
 
 /// Reads content after DATA as Postfix does, line by line: the content, repaired, and its length with the end;
 /// `None` where the end is not there yet.
-#[must_use]
 pub fn content(bytes: &[u8]) -> Option<(Vec<u8>, usize)> {
     let mut content = Vec::new();
     let mut read = 0;
@@ -68,7 +67,6 @@ pub fn content(bytes: &[u8]) -> Option<(Vec<u8>, usize)> {
 }
 
 /// BDAT content as it is stored.
-#[must_use]
 pub fn repaired(bytes: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
     for (at, byte) in bytes.iter().enumerate() {
@@ -83,7 +81,6 @@ pub fn repaired(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Whether CR and LF come in pairs only, and no NUL.
-#[must_use]
 pub fn is_strict(bytes: &[u8]) -> bool {
     let mut at = 0;
     while at < bytes.len() {
@@ -97,7 +94,6 @@ pub fn is_strict(bytes: &[u8]) -> bool {
 }
 
 /// Dot-stuffs strict content, and adds the final dot.
-#[must_use]
 pub fn stuffed(content: &[u8]) -> Vec<u8> {
     let mut wire = Vec::new();
     let mut rest = content;
@@ -121,7 +117,6 @@ pub fn stuffed(content: &[u8]) -> Vec<u8> {
 }
 
 /// The offsets at which a server that accepts all [`ENDS_OF_DATA`] would see the content end.
-#[must_use]
 pub fn lenient_ends(wire: &[u8]) -> Vec<usize> {
     // The reply to DATA is the end of a line.
     let whole = [b"\r\n", wire].concat();

@@ -261,18 +261,15 @@ impl Account {
     }
 
     /// Whether the account is locked for unfamiliar networks.
-    #[must_use]
     pub fn is_locked(&self, now: Timestamp) -> bool {
         self.locked_until.is_some_and(|until| now < until)
     }
 
-    #[must_use]
     pub fn is_locked_for(&self, from: &str, now: Timestamp) -> bool {
         self.has_lock(from, now, self.locked_until, |place| place.locked_until)
     }
 
     /// Like [`Self::is_locked_for`], for a person who has a link for a new password.
-    #[must_use]
     pub fn are_codes_locked_for(&self, from: &str, now: Timestamp) -> bool {
         self.has_lock(from, now, self.codes_locked_until, |place| {
             place.codes_locked_until
@@ -296,7 +293,6 @@ impl Account {
     }
 
     /// When the account last got the right to read this domain's mail. What it did earlier does not count any more.
-    #[must_use]
     pub fn reader_since(&self, domain: &Domain) -> Timestamp {
         let given = self.rights_given.iter();
         let given = given.filter(|it| it.domain.is_empty() || it.domain == domain.as_str());
@@ -308,7 +304,6 @@ impl Account {
 
 impl SignInNetwork {
     /// Whether there was a successful sign-in from this network recently.
-    #[must_use]
     pub fn is_familiar(&self, now: Timestamp) -> bool {
         let until = self.signed_in_at.map(|at| at.plus(FAMILIAR_TIME));
         until.is_some_and(|until| now < until)
@@ -325,7 +320,6 @@ pub(crate) fn network_of(from: &str) -> String {
 }
 
 /// The account name in what a user typed: in lower case, and for an e-mail address with the normalised domain.
-#[must_use]
 pub fn account_name(text: &str) -> String {
     let text = text.trim();
     match Address::parse(text, true) {
@@ -335,7 +329,6 @@ pub fn account_name(text: &str) -> String {
 }
 
 /// Whether a name is valid: lower-case letters, digits and `._@+-`. Names of people and their e-mail addresses fit.
-#[must_use]
 pub fn is_account_name(name: &str) -> bool {
     let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || b"._@+-".contains(&c);
     !name.is_empty() && name.len() <= ACCOUNT_NAME_BYTES_MAX && name.bytes().all(fits)
@@ -353,7 +346,6 @@ impl Scopes {
     };
 
     /// Whether these scopes include all of `other`.
-    #[must_use]
     pub fn include(self, other: Self) -> bool {
         self.bits() & other.bits() == other.bits()
     }
@@ -417,7 +409,6 @@ impl Scopes {
 
 impl AccessToken {
     /// The token's id in hexadecimal, for lists.
-    #[must_use]
     pub fn name(&self) -> String {
         self.id.iter().map(|byte| format!("{byte:02x}")).collect()
     }

@@ -35,7 +35,6 @@ pub struct Mailbox(pub(crate) u64);
 
 impl Mailbox {
     /// Ignores letter case, quotes, dots and a `+` extension, as the large providers do.
-    #[must_use]
     pub fn from_address(address: &Address) -> Self {
         let local = address.local().replace(['"', '\\', '.'], "");
         let name = match local.split_once('+') {

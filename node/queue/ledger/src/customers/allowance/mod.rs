@@ -64,7 +64,6 @@ impl Allowance {
         self.0.act_day == now.0 / DAY_MS && self.0.acts >= ACTS_PER_DAY
     }
 
-    #[must_use]
     pub fn reached(&self, policy: &Policy, now: Timestamp) -> Vec<Bound> {
         let wait = Timestamp(self.0.last_bounce_ms).since(now);
         let all = [
@@ -79,7 +78,6 @@ impl Allowance {
     }
 
     /// The audit may lack entries of the domain up to this time.
-    #[must_use]
     pub fn audit_lost_until(&self) -> Option<Timestamp> {
         query::time(self.0.audit_lost_ms)
     }

@@ -15,7 +15,6 @@ pub const DISPLAY_NAME_BYTES_MAX: usize = 128;
 const DIRECTORY_ID_BYTES_MAX: usize = 32;
 
 /// Whether the ledger can store this entry.
-#[must_use]
 pub fn is_sound(entry: &Entry) -> bool {
     is_name(&entry.name)
         && entry.display_name.len() <= DISPLAY_NAME_BYTES_MAX
@@ -45,7 +44,6 @@ pub(super) fn is_private_address(text: &str) -> bool {
 }
 
 /// Splits the entries into parts that each fit into one StagePeople.
-#[must_use]
 pub fn parts(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     let mut parts: Vec<Vec<Entry>> = Vec::new();
     let mut bytes = 0;

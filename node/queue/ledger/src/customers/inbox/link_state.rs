@@ -40,12 +40,10 @@ impl LinkState {
 pub struct PeopleCounts([u64; LinkState::ALL.len()]);
 
 impl PeopleCounts {
-    #[must_use]
     pub fn in_state(&self, state: LinkState) -> u64 {
         self.0[state as usize]
     }
 
-    #[must_use]
     pub fn all(&self) -> u64 {
         self.0.iter().sum()
     }

@@ -131,13 +131,11 @@ pub struct Marks(pub(crate) proto::MarksRow);
 
 impl Marks {
     /// If the list of marks is full, mail that is older than all of them counts as read.
-    #[must_use]
     pub fn is_read(&self, at: Seq) -> bool {
         let found = self.0.read.binary_search(&at.0);
         found.is_ok() || found == Err(0) && self.0.read.len() >= MARKS_MAX
     }
 
-    #[must_use]
     pub fn is_answered(&self, at: Seq) -> bool {
         self.0.answered.binary_search(&at.0).is_ok()
     }
@@ -165,7 +163,6 @@ pub struct Key {
 }
 
 impl Inbox {
-    #[must_use]
     pub fn new(name: &str, aliases: Vec<String>) -> Self {
         Self {
             name: name.to_owned(),
@@ -213,7 +210,6 @@ impl Inbox {
         })
     }
 
-    #[must_use]
     pub fn entry(&self) -> Entry {
         let private = self.private.as_ref().map(|it| it.address.clone());
         Entry {
@@ -231,25 +227,21 @@ impl Inbox {
     }
 
     /// When the person first signed in at this issuer.
-    #[must_use]
     pub fn bound_since(&self, issuer: &IssuerId) -> Option<Timestamp> {
         let binding = self.binding.as_ref()?;
         (binding.issuer[..] == issuer[..]).then_some(Timestamp(binding.since_ms))
     }
 
     /// When the last link was mailed to the present private address.
-    #[must_use]
     pub fn mailed_at(&self) -> Option<Timestamp> {
         self.link_mail.as_ref().map(|mail| Timestamp(mail.at_ms))
     }
 
     /// The server's last reply, if the mail with the last link has failed. It may be empty.
-    #[must_use]
     pub fn bounce(&self) -> Option<&str> {
         self.link_mail.as_ref()?.bounce.as_deref()
     }
 
-    #[must_use]
     pub fn key(&self, hash: &[u8; 32]) -> Option<&Key> {
         self.keys.iter().find(|key| key.hash == *hash)
     }
@@ -261,7 +253,6 @@ impl Inbox {
     }
 
     /// For each other domain in which this inbox has aliases, an inbox with those aliases.
-    #[must_use]
     pub fn elsewhere(&self) -> Vec<(Domain, Self)> {
         let mut all: Vec<(Domain, Self)> = Vec::new();
         for (name, domain) in self.aliases.iter().filter_map(|it| it.split_once('@')) {
@@ -313,14 +304,12 @@ impl Key {
 }
 
 /// A name or [`CATCH_ALL`]. Either may be followed by `@` and another domain of the customer, as that is stored.
-#[must_use]
 pub fn is_alias(alias: &str) -> bool {
     let (name, domain) = alias.split_once('@').unwrap_or((alias, "a.example"));
     (name == CATCH_ALL || is_name(name)) && Domain::from_stored(domain).is_ok()
 }
 
 /// Whether an inbox can have this name. It is written into headers without quotes.
-#[must_use]
 pub fn is_name(name: &str) -> bool {
     let address = Address::parse(&format!("{name}@a.example"), true);
     address.is_ok_and(|it| it.local() == name)

@@ -32,7 +32,6 @@ pub fn domain_account(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Account
 }
 
 /// The domain, if this is the name of its own account.
-#[must_use]
 pub fn domain_of_account(name: &str) -> Option<Domain> {
     Domain::from_stored(name.strip_prefix(DOMAIN_ACCOUNT)?).ok()
 }

@@ -23,14 +23,12 @@ const RETRY_AFTER: Duration = Duration::from_secs(3600);
 pub const UNUSED_AFTER: Duration = Duration::from_secs(150 * 24 * 3600);
 
 impl Issuer {
-    #[must_use]
     pub fn check_due_at(&self) -> Timestamp {
         let has_failed = !self.health.error.is_empty();
         Timestamp(self.health.checked_ms).plus(if has_failed { RETRY_AFTER } else { CHECK_EVERY })
     }
 
     /// Since when sign-ins cannot work, and why.
-    #[must_use]
     pub fn failure(&self) -> Option<(Timestamp, &str)> {
         let health = &self.health;
         let since = Timestamp(health.failing_since_ms);
@@ -40,7 +38,6 @@ impl Issuer {
     }
 
     /// The last good sign-in or test.
-    #[must_use]
     pub fn used_at(&self) -> Timestamp {
         self.since.max(Timestamp(self.health.used_ms))
     }

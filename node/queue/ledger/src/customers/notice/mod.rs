@@ -83,7 +83,6 @@ pub(crate) fn known_target(target: Target) -> Result<Target, Undecodable> {
 
 /// The address for lists, logs and the audit. The path of a webhook is often its password. So only its end is shown,
 /// which tells the webhooks of one host apart.
-#[must_use]
 pub fn shown_address(target: &Target) -> String {
     let url = target.address.split_once("://");
     let Some((scheme, rest)) = url.filter(|_| target.kind() != TargetKind::Mail) else {

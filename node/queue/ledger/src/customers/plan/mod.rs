@@ -111,14 +111,12 @@ impl Plan {
         }
     }
 
-    #[must_use]
     pub fn quota_with(&self, extra_steps: u32) -> Option<u64> {
         let extra = self.step_bytes.saturating_mul(extra_steps.into());
         Some(self.quota_bytes?.saturating_add(extra))
     }
 
     /// The settings that the plan's domains inherit.
-    #[must_use]
     pub fn settings(&self) -> proto::Policy {
         self.fill(proto::Policy::default(), 0)
     }
@@ -141,7 +139,6 @@ impl Plan {
 }
 
 /// The settings that every plan decides, with their defaults.
-#[must_use]
 pub fn settings_of_every_plan() -> proto::Policy {
     Plan::from_terms("", proto::Plan::default()).settings()
 }

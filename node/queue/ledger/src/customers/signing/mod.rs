@@ -74,7 +74,6 @@ impl Keys {
     }
 
     /// From when the waiting key may sign. A first key replaces no working one, and may sign at once.
-    #[must_use]
     pub fn ready_at(&self) -> Option<Timestamp> {
         let published_at = self.waiting.as_ref()?.published_at?;
         Some(match self.active {

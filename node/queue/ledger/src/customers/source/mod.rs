@@ -74,7 +74,6 @@ impl SourceRecord {
         }
     }
 
-    #[must_use]
     pub fn due_at(&self) -> Timestamp {
         let asked = self.people.as_ref().filter(|it| it.is_due);
         let usual = self.recipients_due_at();
@@ -94,7 +93,6 @@ impl SourceRecord {
     }
 
     /// Since when the list cannot be trusted, and why.
-    #[must_use]
     pub fn fault(&self, now: Timestamp) -> Option<(Timestamp, String)> {
         let due_at = self.recipients_due_at();
         let is_late = now.since(due_at) > LATE_AFTER;
@@ -103,7 +101,6 @@ impl SourceRecord {
     }
 
     /// Whether the list is up to date.
-    #[must_use]
     pub fn is_current(&self, now: Timestamp) -> bool {
         self.fetched_at.is_some() && self.fault(now).is_none()
     }

@@ -48,7 +48,6 @@ pub struct SentMail {
 }
 
 /// Whether the recipient with this index is known to be in To or Cc.
-#[must_use]
 pub fn is_disclosed(envelope: &Envelope, index: usize) -> bool {
     match (
         &envelope.writer,
@@ -65,7 +64,6 @@ pub fn is_disclosed(envelope: &Envelope, index: usize) -> bool {
 }
 
 /// Whether the recipient with this index is the copy that an inbox adds for the sender.
-#[must_use]
 pub fn is_senders_copy(envelope: &Envelope, index: usize) -> bool {
     envelope.recipients.get(index).is_some_and(|to| {
         to.address.as_str() == envelope.reverse_path.as_str()

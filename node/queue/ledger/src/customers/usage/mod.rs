@@ -30,14 +30,12 @@ pub const USAGE_MONTHS: u64 = 24;
 pub struct Month(pub u64);
 
 impl Month {
-    #[must_use]
     pub fn containing(at: Timestamp) -> Self {
         let civil = at.civil();
         Self(civil.year() as u64 * 12 + civil.month() as u64 - 1)
     }
 
     /// The first millisecond of the month. The result saturates at the first and the last possible time.
-    #[must_use]
     pub fn start(self) -> Timestamp {
         self.first_date()
             .map_or(Timestamp(u64::MAX), Timestamp::from_date)
@@ -54,7 +52,6 @@ impl Month {
         Self(self.0.saturating_add(1))
     }
 
-    #[must_use]
     pub fn days(self) -> u32 {
         self.first_date()
             .map_or(0, |date| date.days_in_month() as u32)
@@ -72,7 +69,6 @@ impl Month {
     }
 
     /// Whether the month's usage is no longer kept.
-    #[must_use]
     pub fn is_over_long_ago(self, now: Self) -> bool {
         self.0.saturating_add(USAGE_MONTHS) <= now.0
     }

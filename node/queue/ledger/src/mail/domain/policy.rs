@@ -200,7 +200,6 @@ impl Policy {
     }
 
     /// A change that names every field.
-    #[must_use]
     pub fn complete(&self) -> PolicyChange {
         let ms = |span: Option<Duration>| {
             Some(span.map_or(0, |span| {
@@ -244,7 +243,6 @@ impl Policy {
 
     /// When a message that was received at this time expires. A message that was released or redelivered may stay
     /// longer: see [`QueueEntry::expires_at`](crate::query::QueueEntry::expires_at).
-    #[must_use]
     pub fn expires_at(&self, received_at: Timestamp) -> Option<Timestamp> {
         let end = self.lifetime_ends_at(received_at)?;
         let begin = received_at.max(self.resumed_at);
@@ -255,20 +253,17 @@ impl Policy {
     }
 
     /// No message that was received at this time or later expires earlier.
-    #[must_use]
     pub fn lifetime_ends_at(&self, received_at: Timestamp) -> Option<Timestamp> {
         let hold = self.hold.filter(|_| !self.is_expiry_stopped())?;
         Some(received_at.max(self.resumed_at).plus(hold))
     }
 
     /// How long the content of delivered mail is kept, for redelivery or for inboxes.
-    #[must_use]
     pub fn delivered_kept_for(&self) -> Duration {
         self.keep_delivered.max(self.readable_for)
     }
 
     /// For display only. `query::may_leave` decides whether mail is delivered.
-    #[must_use]
     pub fn pause(&self) -> Option<Pause> {
         self.stop.map(|Stop::Paused(pause)| pause)
     }
@@ -289,7 +284,6 @@ impl Policy {
     }
 
     /// Whether a message of `len` bytes is larger than the whole quota.
-    #[must_use]
     pub fn is_too_large(&self, len: u64) -> bool {
         self.quota_bytes.is_some_and(|quota| len > quota)
     }
@@ -299,7 +293,6 @@ impl Policy {
     }
 
     /// Whether a message of `len` bytes fits into the rest of the quota.
-    #[must_use]
     pub fn has_room(&self, messages: u64, bytes: u64, len: u64) -> bool {
         self.quota_messages
             .is_none_or(|quota| messages.saturating_add(1) <= quota)

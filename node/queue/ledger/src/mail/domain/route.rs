@@ -108,7 +108,6 @@ impl std::fmt::Debug for Route {
 
 impl Route {
     /// Whether the settings are valid: a login or pinned key needs TLS, and LMTP uses no MX (RFC 2033 section 5).
-    #[must_use]
     pub fn is_sound(&self) -> bool {
         let encrypted = self.tls != RouteTls::Opportunistic;
         let short = |text: &str| {

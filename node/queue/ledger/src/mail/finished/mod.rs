@@ -104,13 +104,11 @@ pub use proto::FinishedCountsRow as FinishedCounts;
 
 impl Ended {
     /// The mail expired without a notification, and no person has seen that yet.
-    #[must_use]
     pub fn is_missed(&self) -> bool {
         self.fate.is_missed() && !self.is_dismissed
     }
 
     /// The mail expired and bounced, and no person has seen that yet.
-    #[must_use]
     pub fn is_expired(&self) -> bool {
         let is_expired = matches!(
             self.fate,
@@ -123,14 +121,12 @@ impl Ended {
     }
 
     /// Whether the recipient raises an alert, which a person can dismiss.
-    #[must_use]
     pub fn is_unseen(&self) -> bool {
         self.is_missed() || self.is_expired()
     }
 }
 
 impl Finished {
-    #[must_use]
     pub fn has_content(&self) -> bool {
         matches!(self.content, Content::Kept { .. })
     }

@@ -50,7 +50,6 @@ impl Grace {
         })
     }
 
-    #[must_use]
     pub fn until(self) -> Timestamp {
         self.since.plus(GRACE_TIME)
     }

@@ -132,7 +132,6 @@ pub(crate) fn is_unproven(envelope: &Envelope) -> bool {
 }
 
 /// Returns `550 5.1.1` for `550 5.1.1 No such user`.
-#[must_use]
 pub fn reply_codes(reply: &str) -> String {
     let is_code =
         |word: &&str| word.len() <= 9 && word.bytes().all(|it| it.is_ascii_digit() || it == b'.');

@@ -63,20 +63,17 @@ pub struct Outage {
 }
 
 impl Outage {
-    #[must_use]
     pub fn downtime(&self, now: Timestamp) -> Duration {
         let whole = self.until.unwrap_or(now).since(self.since);
         whole.saturating_sub(self.up)
     }
 
     /// Whether the outage is long enough to be announced.
-    #[must_use]
     pub fn is_long(&self, now: Timestamp) -> bool {
         self.downtime(now) >= self.notify_after
     }
 
     /// Whether the primary has been up for so long that another failure is another outage.
-    #[must_use]
     pub fn is_over(&self, now: Timestamp) -> bool {
         let factor = if self.is_repeat { REPEAT_FACTOR } else { 1 };
         let is_announced = matches!(
@@ -88,13 +85,11 @@ impl Outage {
     }
 
     /// When the primary was back, and the last message of the outage had ended.
-    #[must_use]
     pub fn emptied_at(&self) -> Option<Timestamp> {
         let is_empty = self.until.is_some() && self.waiting == 0 && self.messages() > 0;
         self.counted_at.filter(|_| is_empty)
     }
 
-    #[must_use]
     pub fn messages(&self) -> u64 {
         self.waiting + self.delivered + self.bounced + self.dropped
     }

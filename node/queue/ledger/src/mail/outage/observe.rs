@@ -27,7 +27,6 @@ pub struct Observation {
 
 impl Observation {
     /// A result that is recorded at once.
-    #[must_use]
     pub fn current(domain: Domain, down: Option<String>) -> Self {
         Self {
             domain,
@@ -38,7 +37,6 @@ impl Observation {
     }
 
     /// A failure that is recorded at once.
-    #[must_use]
     pub fn failed(domain: Domain, how: Unreached, why: String) -> Self {
         Self {
             how: Some(how),

@@ -64,12 +64,10 @@ pub enum ReportFate {
 }
 
 impl Verdict {
-    #[must_use]
     pub fn is_delivered(self) -> bool {
         matches!(self, Self::Delivered | Self::Relayed)
     }
 
-    #[must_use]
     pub fn is_refused(self) -> bool {
         matches!(
             self,

@@ -33,7 +33,6 @@ pub enum Stop {
 
 impl Stop {
     /// The answer to a request for delivery.
-    #[must_use]
     pub fn refusal(self) -> crate::Refusal {
         match self {
             Self::Paused(_) => crate::Refusal::Paused,
@@ -43,7 +42,6 @@ impl Stop {
 
 impl Pause {
     /// When ReviewPause has work: an event, or the end. A pause that is shorter than `notify_after` makes no event.
-    #[must_use]
     pub fn review_at(self, notify_after: Duration) -> Timestamp {
         let last_call = Timestamp(self.until.0.saturating_sub(LAST_REMINDER_MS));
         let event = match self.announced {

@@ -21,7 +21,6 @@ pub enum PickupAcl {
 }
 
 impl PickupAcl {
-    #[must_use]
     pub fn include(&self, client: IpAddr) -> bool {
         match self {
             Self::Anybody => true,

@@ -159,28 +159,23 @@ impl AcceptanceHistory {
     }
 
     /// Whether the primary is doubted, because it refuses also mail like that which it used to accept.
-    #[must_use]
     pub fn refuses_all(&self) -> bool {
         self.doubted_since().is_some() || self.0.familiar >= REFUSED_IN_A_ROW && self.0.is_general
     }
 
-    #[must_use]
     pub fn doubted_since(&self) -> Option<Timestamp> {
         (self.0.doubted_since_ms != 0).then_some(Timestamp(self.0.doubted_since_ms))
     }
 
-    #[must_use]
     pub fn knows_sender(&self, from: &ReversePath, proof: Proof) -> bool {
         sender(from, proof).is_some_and(|sender| self.0.senders.contains(&sender))
     }
 
-    #[must_use]
     pub fn knows_mailbox(&self, to: &Address) -> bool {
         self.0.mailboxes.contains(&hash(to.local()))
     }
 
     /// Whether the primary has accepted a message that came into the cluster after this one.
-    #[must_use]
     pub fn has_accepted_later_mail(&self, message: MessageId) -> bool {
         message.at() < Timestamp(self.0.newest_accepted_ms)
     }

@@ -79,7 +79,6 @@ pub enum Doubt {
 
 impl Doubt {
     /// Whether people are told.
-    #[must_use]
     pub fn is_alarm(self) -> bool {
         self != Self::Backlog
     }
@@ -88,7 +87,6 @@ impl Doubt {
 /// Whether the refusal of a recipient in address verification counts. Otherwise mail for a recipient that the primary
 /// has confirmed before (`is_known`) is accepted, and other mail is deferred. So for unknown recipients it counts after
 /// a time, even if the probation is endless.
-#[must_use]
 pub fn verification_counts(
     probation: Probation,
     health: &Health,
@@ -120,14 +118,12 @@ pub fn verification_counts(
 
 impl Probation {
     /// Whether a primary that has been up since this time is past its probation.
-    #[must_use]
     pub fn is_over(self, health: &Health, up_since: Timestamp, now: Timestamp) -> bool {
         matches!(self, Self::For(span) if now.since(up_since.max(health.restarted)) >= span)
     }
 }
 
 /// Whether refused mail is tried again now. Mail without a time for that waits only while the probation is endless.
-#[must_use]
 pub fn is_due_for_retry(
     probation: Probation,
     retry_at: Option<Timestamp>,

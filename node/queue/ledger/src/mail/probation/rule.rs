@@ -27,7 +27,6 @@ const DOUBT_WAIT_MAX: Duration = Duration::from_secs(4 * 3600);
 const WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// How long refused mail is kept with this probation: from its first refusal, and from the end of its outage.
-#[must_use]
 pub fn kept_for(probation: Duration) -> (Duration, Duration) {
     // A customer who shortens the probation wants early bounces.
     let after_outage = if probation < PROBATION_DEFAULT {

@@ -51,13 +51,11 @@ pub enum Disposal {
 
 impl Disposal {
     /// The stable keyword, in the audit and in traces.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
 
     /// The states of the recipients that this action can change.
-    #[must_use]
     pub fn states(self) -> &'static [State] {
         match self {
             Self::Requeue => &[State::Refused],
@@ -71,7 +69,6 @@ impl Disposal {
         }
     }
 
-    #[must_use]
     pub fn is_for_finished_mail(self) -> bool {
         self.states().iter().all(|state| state.is_finished())
     }

@@ -60,7 +60,6 @@ pub struct QueueEntry {
 
 impl QueueEntry {
     /// When the message expires, if it is queued or refused. `None`: never.
-    #[must_use]
     pub fn expires_at(&self, policy: &Policy, received_at: Timestamp) -> Option<Timestamp> {
         let end = policy.expires_at(received_at)?;
         Some(end.max(self.kept_until.unwrap_or_default()))

@@ -19,7 +19,6 @@ pub const LONG_LIST: u64 = 20;
 
 /// Whether removing `gone` of `listed` names looks like a failed export. `lost` names were lost earlier, and the change
 /// adds `found` of them again.
-#[must_use]
 pub fn is_collapse(listed: u64, gone: u64, lost: u64, found: u64) -> bool {
     // A list that is short only because of an earlier loss is still protected.
     let is_long = listed >= LONG_LIST || lost > 0;

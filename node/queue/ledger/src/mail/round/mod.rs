@@ -43,7 +43,6 @@ pub struct Next {
 }
 
 /// Decides which nodes still have to try. `waited` is the time since the last node failed.
-#[must_use]
 pub fn next(on_duty: &[NodeId], failed: &[NodeId], waited: Duration) -> Next {
     let mut untried = on_duty.to_vec();
     untried.retain(|node| !failed.contains(node));
@@ -73,42 +72,35 @@ pub struct Round {
 }
 
 impl Round {
-    #[must_use]
     pub fn is_open(&self) -> bool {
         !self.failed.is_empty()
     }
 
-    #[must_use]
     pub fn next(&self, on_duty: &[NodeId], now: Timestamp) -> Next {
         next(on_duty, &self.failed, now.since(self.since))
     }
 
     /// Whether this node tries the message at once, whatever its time of retry is.
-    #[must_use]
     pub fn waits_for(&self, node: NodeId) -> bool {
         self.is_open() && !self.failed.contains(&node) && !self.may_have_arrived()
     }
 
     /// The server may have the message, so its retry time applies to all nodes.
-    #[must_use]
     pub fn may_have_arrived(&self) -> bool {
         self.notes.is_in_doubt
     }
 
     /// The message's lifetime is over, and it expires after this round.
-    #[must_use]
     pub fn is_last(&self) -> bool {
         self.notes.is_last
     }
 
     /// The most severe failure of the round.
-    #[must_use]
     pub fn failure(&self) -> Failure {
         self.notes.failure()
     }
 
     /// Until when a deferral of the message may be the greylisting of this node.
-    #[must_use]
     pub fn greylisted_until(&self, node: NodeId, now: Timestamp) -> Timestamp {
         let first_try = (self.notes.tried_by == node.0).then_some(self.notes.tried_since_ms);
         first_try.map_or(now, Timestamp).plus(GREYLISTING_TIME)

@@ -24,26 +24,22 @@ impl ServerRecord {
         ))
     }
 
-    #[must_use]
     pub fn has_accepted(&self, node: NodeId, within: Duration, now: Timestamp) -> bool {
         is_within(self.for_node(node).accepted_ms, within, now)
     }
 
     /// Whether the server has lately left the node without an answer, and has accepted nothing from it since.
-    #[must_use]
     pub fn has_stalled(&self, node: NodeId, now: Timestamp) -> bool {
         is_within(self.for_node(node).stalled_ms, HOUR, now)
     }
 
     /// Whether another node has lately delivered what this one could not, and the server has accepted nothing from this
     /// one since.
-    #[must_use]
     pub fn shuts_out(&self, node: NodeId, now: Timestamp) -> bool {
         is_within(self.for_node(node).shut_out_ms, RESULT_KEPT, now)
     }
 
     /// The node that should deliver after the last round, and when that round ended.
-    #[must_use]
     pub fn preferred(&self, now: Timestamp) -> Option<(NodeId, Timestamp)> {
         is_within(self.0.preferred_ms, RESULT_KEPT, now)
             .then_some((NodeId(self.0.preferred), Timestamp(self.0.preferred_ms)))

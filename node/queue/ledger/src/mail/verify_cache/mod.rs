@@ -47,7 +47,6 @@ impl CachedAnswer {
     }
 
     /// An expired positive answer still counts while the primary cannot be reached.
-    #[must_use]
     pub fn status(&self, policy: &Policy, now: Timestamp) -> RecipientStatus {
         let fresh = self
             .at

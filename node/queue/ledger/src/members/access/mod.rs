@@ -50,7 +50,6 @@ impl Role {
     }
 
     /// Reads a role as operators type it.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         text.parse().ok()
     }
@@ -58,7 +57,6 @@ impl Role {
 
 /// Whether a name is valid: lower-case letters, digits and hyphens, beginning with a letter. The name is printed
 /// and typed, and is part of a DNS name in a certificate.
-#[must_use]
 pub fn is_person_name(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     name.len() <= PERSON_NAME_BYTES_MAX

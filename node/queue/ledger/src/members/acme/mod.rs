@@ -268,7 +268,6 @@ impl AcmeNextKey {
 
 /// Whether a text can be a token. Only letters, digits, `-` and `_` are allowed, because the token is part of a
 /// path (RFC 8555 section 8.3).
-#[must_use]
 pub fn is_acme_token(text: &str) -> bool {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     (1..=ACME_TOKEN_BYTES_MAX).contains(&text.len()) && text.bytes().all(fits)

@@ -29,7 +29,6 @@ pub struct Acme {
 
 impl Acme {
     /// Whether an order was started and has no result yet.
-    #[must_use]
     pub fn is_under_way(&self) -> bool {
         self.tries > 0 && self.why.is_empty()
     }

@@ -58,13 +58,11 @@ pub const KINDS: [(DrillKind, &str); 7] = [
     (DrillKind::NodeBlocked, "node-blocked"),
 ];
 
-#[must_use]
 pub fn kind(name: &str) -> Option<DrillKind> {
     let known = KINDS.iter().find(|(_, known)| *known == name);
     known.map(|(kind, _)| *kind)
 }
 
-#[must_use]
 pub fn kind_name(kind: DrillKind) -> &'static str {
     let known = KINDS.iter().find(|(known, _)| *known == kind);
     known.map_or("unknown", |(_, name)| name)
@@ -83,13 +81,11 @@ pub struct Drill {
 
 impl Drill {
     /// Whether the drill is running at `now`. A drill whose node has failed does not run for ever.
-    #[must_use]
     pub fn is_under_way(&self, now: Timestamp) -> bool {
         self.report.is_none() && now < self.over_at()
     }
 
     /// The latest end of the drill.
-    #[must_use]
     pub fn over_at(&self) -> Timestamp {
         let lasts = Duration::from_millis(self.plan.duration_ms);
         self.began_at.plus(lasts + DRILL_REST_MAX)

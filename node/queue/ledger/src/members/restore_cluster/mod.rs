@@ -255,7 +255,6 @@ fn dispose(
 
 /// An id for the first node that no node of the old cluster had or can get, because those ids are indexes in its
 /// log.
-#[must_use]
 pub fn first_node(last_index: u64) -> NodeId {
     NodeId(last_index + 1)
 }

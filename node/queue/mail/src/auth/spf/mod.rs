@@ -36,7 +36,6 @@ pub enum Verdict {
 
 impl Verdict {
     /// The result's name in an `Authentication-Results` field.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -53,14 +52,12 @@ pub struct Sender<'a> {
 }
 
 /// Whether the text of a TXT record is an SPF record, valid or not.
-#[must_use]
 pub fn is_record(text: &str) -> bool {
     record::terms(text).is_some()
 }
 
 /// The SPF record among a name's TXT records, with `terms` at its beginning. `None`: the name has none, several, or an
 /// invalid one.
-#[must_use]
 pub fn amended(texts: &[String], terms: &str) -> Option<String> {
     let mut records = texts.iter().filter_map(|text| record::terms(text));
     let present = records.next().filter(|it| Record::parse(it).is_some())?;

@@ -104,24 +104,20 @@ impl Connection {
         self.return_to = None;
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    #[must_use]
     pub fn greeting(&self) -> &str {
         self.driver.session.greeting()
     }
 
-    #[must_use]
     pub fn host(&self) -> &str {
         &self.host
     }
 
     /// Whether mail of this original client may use the session. XCLIENT and the PROXY header name one client for a
     /// whole session. If the primary supports neither, any mail may use it.
-    #[must_use]
     pub fn is_for(&self, client: Option<&OriginalClient>) -> bool {
         match self.client_known {
             ClientKnown::AsWanted | ClientKnown::Unnamed => self.client.as_ref() == client,
@@ -132,13 +128,11 @@ impl Connection {
     }
 
     /// Whether the primary knows the original client, and judges its mail by that.
-    #[must_use]
     pub fn has_named_client(&self) -> bool {
         self.client.is_some() && self.client_known == ClientKnown::AsWanted
     }
 
     /// Why the primary learns no original client from this node, although it should.
-    #[must_use]
     pub fn client_refusal(&self) -> Option<&str> {
         match &self.client_known {
             ClientKnown::AsWanted | ClientKnown::Unnamed | ClientKnown::Denied(_) => None,
@@ -147,30 +141,25 @@ impl Connection {
     }
 
     /// Whether the connection was lost, and not closed by either side.
-    #[must_use]
     pub fn is_lost(&self) -> bool {
         self.driver.session.is_lost()
     }
 
-    #[must_use]
     pub fn is_encrypted(&self) -> bool {
         self.driver.session.is_encrypted()
     }
 
     /// Whether the primary offers the DSN extension (RFC 3461).
-    #[must_use]
     pub fn has_dsn(&self) -> bool {
         self.driver.session.has_dsn()
     }
 
     /// The limit of recipients in one transaction.
-    #[must_use]
     pub fn recipients_max(&self) -> usize {
         self.driver.session.recipients_max()
     }
 
     /// Whether another message may be sent.
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         self.driver.session.is_idle()
     }

@@ -77,7 +77,6 @@ pub(super) enum ClientKnown {
 
 impl Dialing {
     /// SMTP with opportunistic TLS, as to any host.
-    #[must_use]
     pub fn new(helo: &str, connect_timeout: Duration, opening_wait_max: Duration) -> Self {
         Self {
             helo: helo.to_owned(),
@@ -141,7 +140,6 @@ impl Unavailable {
     }
 
     /// TLS is not offered, or its handshake has failed.
-    #[must_use]
     pub(crate) fn is_about_tls(&self) -> bool {
         match self {
             Self::Connect { .. } => false,
@@ -150,7 +148,6 @@ impl Unavailable {
         }
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         match self {
             Self::Connect { address, .. }

@@ -50,7 +50,6 @@ pub enum TokenFault {
 
 impl Failure {
     /// The technical cause, on one line. It may be empty.
-    #[must_use]
     pub fn detail(&self) -> String {
         match self {
             Self::Denied(text) | Self::Unreachable(text) | Self::Setup(text) | Self::Code(text) => {
@@ -63,7 +62,6 @@ impl Failure {
         }
     }
 
-    #[must_use]
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Busy | Self::Unreachable(_) | Self::Internal)
     }

@@ -120,7 +120,6 @@ impl Identity {
     }
 
     /// What the issuer has said, for the page of a test.
-    #[must_use]
     pub fn claims(&self) -> Vec<(&'static str, String)> {
         let mut all = Vec::new();
         for name in [
@@ -148,7 +147,6 @@ impl Identity {
     }
 
     /// A name to show. It proves nothing.
-    #[must_use]
     pub fn label(&self) -> String {
         shown(
             self.text("email")
@@ -218,7 +216,6 @@ fn imitates_ascii(letter: char) -> bool {
 
 impl Unvouched {
     /// What the administrator can do.
-    #[must_use]
     pub fn fix(self) -> &'static str {
         match self {
             Self::Guest | Self::PrivateAccount => "Use an account that your company manages.",

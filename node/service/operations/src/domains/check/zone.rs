@@ -49,7 +49,6 @@ pub struct Advice {
 
 impl Advice {
     /// What is left to change in the zone, as lines of a zone file. Empty: nothing.
-    #[must_use]
     pub fn changes(&self) -> String {
         let records = self.missing.iter().map(|record| format!("{record}\n"));
         [self.notes.clone()].into_iter().chain(records).collect()

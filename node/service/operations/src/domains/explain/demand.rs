@@ -37,7 +37,6 @@ pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, Stri
 }
 
 /// What the server's owner does about a demand, and with which command or page.
-#[must_use]
 pub fn demand_fix(demand: Demand, domain: &str, audience: Audience) -> String {
     let fix = demand.fix();
     match (demand, audience) {

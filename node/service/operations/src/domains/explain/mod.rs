@@ -150,7 +150,6 @@ pub fn primary_of(view: &dyn KvRead, record: &DomainRecord) -> Result<String, Kv
 }
 
 /// `host:port`; an IPv6 address stands in brackets.
-#[must_use]
 pub fn primary_text(primary: &Primary) -> String {
     if primary.host.contains(':') {
         format!("[{}]:{}", primary.host, primary.port)

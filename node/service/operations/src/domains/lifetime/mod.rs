@@ -143,7 +143,6 @@ impl Shortened {
     }
 
     /// Describes the effect for operators and customers. The sentences are true before and after the change.
-    #[must_use]
     pub fn sentences(&self) -> Vec<Sentence> {
         let of_domains = if self.is_of_plan {
             format!(" of {}", count(self.domains, "domain"))
@@ -173,7 +172,6 @@ impl Shortened {
     }
 
     /// Why the change is not made, unless a person asks that the mail expires now.
-    #[must_use]
     pub fn refusal(&self) -> Option<String> {
         let why = if self.is_finalized {
             "this change gives no grace"

@@ -33,7 +33,6 @@ pub enum Mode {
 }
 
 impl Mode {
-    #[must_use]
     pub fn from_policy(policy: &Policy) -> Self {
         match (policy.verify, policy.listed_only) {
             (true, _) => Self::Verify,
@@ -42,17 +41,14 @@ impl Mode {
         }
     }
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.into()
     }
 
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         name.parse().ok()
     }
 
-    #[must_use]
     pub fn change(self) -> PolicyChange {
         PolicyChange {
             listed_only: Some(self == Self::Listed),
@@ -100,7 +96,6 @@ pub struct Change {
 }
 
 impl Change {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         !self.clear && self.add.is_empty() && self.remove.is_empty()
     }
@@ -120,7 +115,6 @@ pub struct Changed {
 }
 
 /// Explains [`Changed::lost`] to operators and customers.
-#[must_use]
 pub fn loss_sentence(names: u64) -> String {
     format!(
         "The list lost most of its names at once, as after a failed export. Mail for {} stays accepted until the \

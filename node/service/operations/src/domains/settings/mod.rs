@@ -402,7 +402,6 @@ pub static SETTINGS: &[Setting] = &[
 ];
 
 /// What people call the setting with this name. Files and JSON keep the names that were released.
-#[must_use]
 pub fn flag_of(name: &str) -> &str {
     match name {
         "hold" => "lifetime",
@@ -412,7 +411,6 @@ pub fn flag_of(name: &str) -> &str {
 
 impl Setting {
     /// Whether a plan can have this setting, as a default for its domains.
-    #[must_use]
     pub fn in_plans(&self) -> bool {
         let all = holdfast_ledger::Policy::default().complete();
         self.text(&with_plan_settings!(PolicyChange::default(), all))
@@ -420,20 +418,17 @@ impl Setting {
     }
 
     /// Whether every plan has a value for this setting, even if no operator has set one.
-    #[must_use]
     pub fn in_every_plan(&self) -> bool {
         self.text(&holdfast_ledger::settings_of_every_plan())
             .is_some()
     }
 
     /// Its name on the command line and in the provisioning API: `lifetime`.
-    #[must_use]
     pub fn flag(&self) -> &'static str {
         flag_of(self.name)
     }
 
     /// The words that the setting accepts. Empty: its value is not a word from a list.
-    #[must_use]
     pub fn words(&self) -> &'static [&'static str] {
         match self.kind {
             Kind::Word { words, .. } => words,
@@ -465,7 +460,6 @@ impl Setting {
     }
 
     /// The value in a policy, as [`Self::parse`] reads it back. `None`: the policy does not name the setting.
-    #[must_use]
     pub fn text(&self, policy: &PolicyChange) -> Option<String> {
         let mut policy = *policy;
         match self.kind {
@@ -484,7 +478,6 @@ impl Setting {
 
     /// The value in a policy for programs: times in seconds, and `null` for no limit and no end. `None`: the policy
     /// does not name the setting.
-    #[must_use]
     pub fn json(&self, policy: &PolicyChange) -> Option<Value> {
         let mut policy = *policy;
         match self.kind {
@@ -541,7 +534,6 @@ impl Time {
 }
 
 /// Merges changes of different settings into one.
-#[must_use]
 pub fn together(changes: impl IntoIterator<Item = PolicyChange>) -> PolicyChange {
     let mut all = PolicyChange::default();
     for change in changes {
@@ -553,7 +545,6 @@ pub fn together(changes: impl IntoIterator<Item = PolicyChange>) -> PolicyChange
 }
 
 /// The settings in a change, as people type them: `lifetime 10d, recipients listed`.
-#[must_use]
 pub fn sentence(change: &PolicyChange) -> String {
     let named = SETTINGS
         .iter()

@@ -27,7 +27,6 @@ fn has_three_decimals(text: &str) -> bool {
 }
 
 /// `1.5 GB`, exact to the byte; zero is `none`. [`parse_size`] reads it back, so it has two decimals at most.
-#[must_use]
 pub fn size(bytes: u64) -> String {
     if bytes == 0 {
         "none".to_owned()

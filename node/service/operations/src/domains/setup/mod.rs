@@ -43,17 +43,14 @@ impl Product {
     ];
 
     /// The product's name in commands and URLs.
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
 
-    #[must_use]
     pub fn named(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|product| product.word() == word)
     }
 
-    #[must_use]
     pub fn title(self) -> &'static str {
         match self {
             Self::Microsoft365 => "Microsoft 365",
@@ -65,7 +62,6 @@ impl Product {
     }
 
     /// The hosted product that a primary belongs to, by the name of its host.
-    #[must_use]
     pub fn of_host(host: &str) -> Option<Self> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let is_below = |names: &[&str]| names.iter().any(|name| host.ends_with(name));
@@ -105,13 +101,11 @@ pub struct Step {
 }
 
 impl Step {
-    #[must_use]
     pub fn rows(&self) -> usize {
         self.paste.lines().count()
     }
 }
 
-#[must_use]
 pub fn guide(product: Product, domain: &Domain, published: &Published) -> Guide {
     let words = Placeholders::new(domain, published);
     let (steps, signs) = product

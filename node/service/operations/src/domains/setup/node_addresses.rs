@@ -51,7 +51,6 @@ pub struct Published {
 
 impl Published {
     /// The name of the nodes' SPF record. This needs no DNS look-up.
-    #[must_use]
     pub fn name_in(cluster: &Cluster) -> String {
         let members = cluster.members();
         published_name(members.iter().map(|member| member.smtp_name.as_str()))
@@ -79,7 +78,6 @@ impl Published {
     }
 
     /// All addresses, IPv4 first.
-    #[must_use]
     pub fn addresses(&self) -> Vec<IpAddr> {
         let all = self.nodes.iter().flat_map(|node| &node.addresses);
         let all: BTreeSet<IpAddr> = all.copied().collect();
@@ -87,7 +85,6 @@ impl Published {
     }
 
     /// One sentence for each node whose addresses may be incomplete.
-    #[must_use]
     pub fn gaps(&self) -> Vec<String> {
         let gap = |node: &NodeAddresses| {
             let why = node.missing.as_ref()?;
@@ -259,7 +256,6 @@ impl Dependents {
 
     /// Which records and servers to change, in which order. `published` is the name of the nodes' SPF record. `None`:
     /// no server is known to need it.
-    #[must_use]
     pub fn notice(&self, change: NodeChange<'_>, published: &str) -> Option<String> {
         let whose = self.text()?;
         let (begin, verb, at) = match change {

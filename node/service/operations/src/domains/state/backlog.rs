@@ -38,7 +38,6 @@ pub struct Expiring {
 
 impl Expiring {
     /// The suffix for a count that has stopped at [`COUNTED_MAX`].
-    #[must_use]
     pub fn or_more(&self) -> &'static str {
         if self.messages >= COUNTED_MAX {
             " or more"
@@ -48,7 +47,6 @@ impl Expiring {
     }
 
     /// A short description for a cell of a table.
-    #[must_use]
     pub fn brief(&self, now: Timestamp) -> String {
         let unnotified = match self.unnotified {
             0 => String::new(),

@@ -88,7 +88,6 @@ pub struct States<'a> {
 }
 
 impl<'a> States<'a> {
-    #[must_use]
     pub fn new(view: &'a dyn KvRead, service: &'a Service, now: Timestamp) -> Self {
         let hosts = Hosts::default();
         Self {
@@ -490,7 +489,6 @@ fn oldest_refused(view: &dyn KvRead, domain: &Domain) -> Result<Option<Timestamp
 
 impl DomainState {
     /// The state of an order. It ignores the mail that other customers have sent to the ordered name.
-    #[must_use]
     pub fn of_order(order: &Order) -> Self {
         let mut state = Self::default();
         state.add(Some(order.ordered_at), Kind::Unproven(proof::record(order)));
@@ -504,7 +502,6 @@ impl DomainState {
         self.problems.push(Problem { since, kind });
     }
 
-    #[must_use]
     pub fn colour(&self) -> Colour {
         self.problems
             .first()
@@ -512,13 +509,11 @@ impl DomainState {
     }
 
     /// The word of the gravest problem.
-    #[must_use]
     pub fn word(&self) -> &'static str {
         self.problems.first().map_or(PROTECTED, |it| it.kind.word())
     }
 
     /// Whether this is the domain's colour, or the word of one of its problems.
-    #[must_use]
     pub fn matches(&self, word: &str) -> bool {
         [self.colour().word(), self.word()].contains(&word) || self.has(|kind| kind.word() == word)
     }
@@ -527,13 +522,11 @@ impl DomainState {
         self.problems.iter().any(|it| is_it(&it.kind))
     }
 
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.has(|kind| matches!(kind, Kind::Full { .. }))
     }
 
     /// Since when the primary is down, and why.
-    #[must_use]
     pub fn down(&self) -> Option<(Timestamp, &str)> {
         self.problems
             .iter()
@@ -543,7 +536,6 @@ impl DomainState {
             })
     }
 
-    #[must_use]
     pub fn expiring(&self) -> Option<Expiring> {
         self.problems.iter().find_map(|problem| match problem.kind {
             Kind::Expiring(soon) => Some(soon),
@@ -552,7 +544,6 @@ impl DomainState {
     }
 
     /// A one-line summary for a table. The reason comes last, because tables cut long lines.
-    #[must_use]
     pub fn brief(&self, tally: &Tally, now: Timestamp) -> String {
         let mut says = Vec::new();
         let mut reason = "";

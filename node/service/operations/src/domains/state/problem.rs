@@ -31,7 +31,6 @@ pub enum Colour {
 impl Colour {
     pub const ALL: [Self; 4] = [Self::Green, Self::Grey, Self::Yellow, Self::Red];
 
-    #[must_use]
     pub fn word(self) -> &'static str {
         self.into()
     }
@@ -232,18 +231,15 @@ impl Kind {
         }
     }
 
-    #[must_use]
     pub fn word(&self) -> &'static str {
         Self::WORDS[self.rank()].0
     }
 
-    #[must_use]
     pub fn colour(&self) -> Colour {
         Self::WORDS[self.rank()].1
     }
 
     /// What is wrong, with the server's own words. Another sentence can follow.
-    #[must_use]
     pub fn what(&self, now: Timestamp) -> Sentence {
         match (self, self.reply().trim_end_matches('.')) {
             (Self::Down { why, .. }, _) => format!("The mail server is down: {why}.").into(),
@@ -253,7 +249,6 @@ impl Kind {
     }
 
     /// Like [`Self::what`], without the operators' words of a zone's stored fault.
-    #[must_use]
     pub fn what_for_customers(&self, now: Timestamp) -> Sentence {
         match self {
             Self::Unprotected { why, .. } => unprotected(&finding_for_customers(why)).into(),
@@ -262,7 +257,6 @@ impl Kind {
     }
 
     /// The server's last answer, or the error of the connection. Empty: the problem has neither.
-    #[must_use]
     pub fn reply(&self) -> &str {
         match self {
             Self::RefusesNodes { reply, .. }
@@ -274,7 +268,6 @@ impl Kind {
     }
 
     /// What is wrong, for a page that shows [`Self::reply`] separately.
-    #[must_use]
     pub fn summary(&self, now: Timestamp) -> Sentence {
         let messages = |number: &u64| count(*number, "message");
         let text = match self {
@@ -376,7 +369,6 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
     }
 
     /// What to do, in a sentence.
-    #[must_use]
     pub fn fix(&self, domain: &Domain, audience: Audience) -> String {
         let name = domain.to_unicode();
         let list = |which: &str| format!("See `holdfast mail list --domain {name} --{which}`");

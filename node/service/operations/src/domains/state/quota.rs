@@ -23,7 +23,6 @@ pub enum Limit {
 
 impl Limit {
     /// A warning for the person who sets this size, if it is smaller than ordinary mail. Zero stands for no value.
-    #[must_use]
     pub fn warning(self, bytes: Option<u64>) -> Option<String> {
         let size = exact_bytes(bytes.filter(|bytes| is_small(*bytes))?);
         let what = match self {
@@ -45,7 +44,6 @@ pub(super) fn is_small(bytes: u64) -> bool {
 
 /// Whether the quota is reported as full. A quota in bytes is hardly ever used to the last byte, so it is full when no
 /// small message fits. `used` is `query::quota_used`.
-#[must_use]
 pub fn is_full(policy: &Policy, used: Counts) -> bool {
     // An empty quota is not full, however small it is.
     let tenth = policy.quota_bytes.unwrap_or_default() / 10;
@@ -54,13 +52,11 @@ pub fn is_full(policy: &Policy, used: Counts) -> bool {
 }
 
 /// Whether the whole quota is smaller than a usual message.
-#[must_use]
 pub(crate) fn is_tiny(policy: &Policy) -> bool {
     policy.is_too_large(SMALL_MESSAGE_BYTES)
 }
 
 /// The used part of the quota. `None`: there is no quota.
-#[must_use]
 pub fn percent(policy: &Policy, used: Counts) -> Option<u64> {
     let part = |of: Option<u64>, used: u64| of.map(|of| used.saturating_mul(100) / of.max(1));
     let parts =
