@@ -110,3 +110,12 @@ fn crates(folder: &str) -> Vec<Crate> {
     assert!(!found.is_empty(), "{folder} has no crate");
     found
 }
+
+#[test]
+fn the_api_needs_none_of_the_customers_pages() {
+    for folder in ["api", "domain_status"] {
+        for path in files(&format!("node/interfaces/portal/src/{folder}")) {
+            assert!(!read(&path).contains("crate::customer"), "{path}");
+        }
+    }
+}

@@ -45,6 +45,11 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
         page.go(&format!("{at}/d/{DOMAIN}/mail"));
         page.expect("Older mail");
         assert_eq!(page.read("tbody tr:first-child .from"), "Mia Berg");
+        page.reload_until(
+            &page.url(),
+            "this mail is queued, because your server refuses",
+        );
+        assert_eq!(page.text().matches("refuses connections").count(), 1);
         look(&page, "list-1");
         page.press("Older mail");
         page.expect("Riverside Shipyard");

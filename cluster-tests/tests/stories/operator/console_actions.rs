@@ -120,8 +120,9 @@ fn an_operator_finds_why_mail_waits_sees_a_broken_link_drains_a_node_and_deliver
             .set_up("n1", &["domain", "set", DOMAIN, "--primary", &server]);
         let console = switch_on(&mut run.sandbox, "n1");
         let at = format!("https://{console}");
+        let with_id = format!("{SUBJECT}\r\nMessage-ID: {MESSAGE_ID}");
         assert_eq!(
-            send(run.sandbox.node("n2").smtp, BOB, JOE, SUBJECT).code,
+            send(run.sandbox.node("n2").smtp, BOB, JOE, &with_id).code,
             250
         );
         let browser = Browser::start();
@@ -129,7 +130,7 @@ fn an_operator_finds_why_mail_waits_sees_a_broken_link_drains_a_node_and_deliver
         Operator::add(&run.sandbox, "olga", "operator").sign_in(&page, console);
 
         let message = finds_why_it_waits(&page);
-        pauses_and_checks_the_domain(&page, &message);
+        pauses_and_checks_the_domain(&run.sandbox, &page, &message);
         drains_beside_a_broken_link(&mut run, &page, &at);
 
         // The server is back, but defers the message.
@@ -144,6 +145,8 @@ fn an_operator_finds_why_mail_waits_sees_a_broken_link_drains_a_node_and_deliver
         page.reload_until(&message, "Delivered to joe@example.test");
     });
 }
+
+const MESSAGE_ID: &str = "<offer-7@sender.test>";
 
 /// Returns the URL of the message's page.
 fn finds_why_it_waits(page: &Page<'_>) -> String {
@@ -160,6 +163,10 @@ fn finds_why_it_waits(page: &Page<'_>) -> String {
     look(page, "waiting", "Deliver now");
     assert!(page.read("#whereabouts").contains(WHY));
     let message = page.url();
+    page.follow("New");
+    page.fill("input[name=id]", &format!("{MESSAGE_ID}\n"));
+    page.expect("Where the message is");
+    assert_eq!(page.url(), message);
     page.click("#whereabouts summary");
     page.expect("os error");
     page.press("Hold");
@@ -169,10 +176,13 @@ fn finds_why_it_waits(page: &Page<'_>) -> String {
     message
 }
 
-fn pauses_and_checks_the_domain(page: &Page<'_>, message: &str) {
+fn pauses_and_checks_the_domain(sandbox: &Sandbox, page: &Page<'_>, message: &str) {
     page.click("#whereabouts a[href^='/domains/']");
     page.press("Pause delivery");
     look(page, "paused", "Delivery was paused");
+    let listed = sandbox.ask("n1", &["mail", "list"]).stdout;
+    let listed = String::from_utf8_lossy(&listed);
+    assert!(listed.contains("delivery is paused"), "{listed}");
     page.press("Check the domain");
     look(page, "check", "Check of example.test");
     page.go(message);
