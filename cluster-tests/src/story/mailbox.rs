@@ -22,6 +22,12 @@ pub struct Received {
     pub text: String,
 }
 
+/// Undoes what quoted-printable does to a link. After a soft line break, a hyphen is encoded too.
+pub fn unquoted(text: &str) -> String {
+    let joined = text.replace("=\r\n", "").replace("=\n", "");
+    joined.replace("=2D", "-").replace("=3D", "=")
+}
+
 impl Received {
     /// The value of the Subject field.
     pub fn subject(&self) -> &str {

@@ -30,7 +30,7 @@ pub use graph::Graph;
 pub use hook::{Hook, Request};
 pub use lasting_issuer::LastingIssuer;
 pub use line::{Lent, cut};
-pub use mailbox::{Call, Mailbox, Received};
+pub use mailbox::{Call, Mailbox, Received, unquoted};
 pub use misbehaving_primary::{Arrival, MISTREATED, MisbehavingPrimary};
 pub use post::{Answer, offer, send, send_over, send_to_all};
 pub use programs::debian::{Delivered, cache, curl, need_programs};

@@ -207,7 +207,7 @@ impl Delivered {
 
     /// The whole message, with the lines joined that quoted-printable has broken.
     pub fn text(&self) -> String {
-        self.0.replace("=\n", "").replace("=3D", "=")
+        crate::story::unquoted(&self.0)
     }
 
     pub fn subject(&self) -> String {

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
-use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Received, send};
+use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Received, send, unquoted};
 use serde_json::json;
 
 use super::portal::{Api, LAPTOP, PHONE};
@@ -11,11 +11,7 @@ use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart, portal, sign_i
 
 /// The text behind `label` in a mail.
 pub(crate) fn behind(mail: &Received, label: &str) -> String {
-    let text = mail
-        .text
-        .replace("=\r\n", "")
-        .replace("=\n", "")
-        .replace("=3D", "=");
+    let text = unquoted(&mail.text);
     let (_, rest) = text
         .split_once(label)
         .unwrap_or_else(|| panic!("{label}: {text}"));

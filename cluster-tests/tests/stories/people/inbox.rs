@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
     Browser, Mailbox, Page, Received, Reply, Rspamd, Secure, Web, Zone, need_programs, pass,
-    pass_midnight,
+    pass_midnight, unquoted,
 };
 use serde_json::json;
 
@@ -36,12 +36,8 @@ pub(crate) fn look(page: &Page<'_>, name: &str) {
     page.look(name, [LAPTOP, PHONE]);
 }
 
-fn unfolded(mail: &Received) -> String {
-    mail.text.replace("=\r\n", "").replace("=3D", "=")
-}
-
 pub(crate) fn link_in(mail: &Received, after: &str) -> String {
-    let text = unfolded(mail);
+    let text = unquoted(&mail.text);
     let (_, rest) = text.split_once(after).unwrap_or_else(|| panic!("{text}"));
     let link = &rest[rest.find("https://").expect("a link")..];
     link.split_whitespace().next().expect("a link").to_owned()
