@@ -128,7 +128,7 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
         page.go(&format!("{}/d/{DOMAIN}/notices", portal(&sandbox, "n1")));
         page.expect("Send a test");
         page.press("Send a test");
-        page.expect("ann@home.test has accepted it");
+        page.expect("ann@home.test has accepted the test");
         page.expect("The mail server of example.test is back");
         page.picture("notices-4-sent");
         phone.go(&phone.url().replace("/outages", "/notices"));

@@ -187,7 +187,7 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         let table = "Name;E-mail\nEve;eve@example.test\nFay;fay@other.test\n";
         page.fill("textarea[name=add]", table);
         page.press("Change");
-        page.expect("1 name to add, 0 names to remove, 2 stay as they are");
+        page.expect("1 name to add, 0 names to remove, 2 unchanged");
         page.expect("1 line with addresses of other domains: 3");
         page.picture("7-recipients-preview");
         assert_eq!(send("eve@example.test"), 550);

@@ -63,7 +63,7 @@ fn a_newcomer_reads_and_answers_mail_in_an_outage_and_sees_it_arrive() {
         laptop.follow("Outages");
         laptop.expect("We kept and delivered 84 messages. Delivery took");
         laptop.expect("All mail was delivered");
-        laptop.picture("tour-outages");
+        laptop.whole_picture("tour-outages");
         laptop.go(link("portal"));
         laptop.expect("Your server is down");
         let console = browser.open(LAPTOP, true);

@@ -78,6 +78,8 @@ pub(super) async fn show(
     let page = console.cluster.read_long(move |view| {
         let actions = actions(view, &domain)?.into_iter();
         let sentences = report::sentences(view, &domain, Units::InWords)?.into_iter();
+        // The details name an order, which has no mail yet.
+        let sentences = sentences.filter(|_| matches!(domain.stage, Stage::Proven(_)));
         Ok(Page {
             frame: Frame::new(&who, "/domains"),
             name: to_unicode(&name).into_owned(),

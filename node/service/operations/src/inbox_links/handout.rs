@@ -1,5 +1,6 @@
 //! Makes links that an account or a program hands out, and ends links.
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_context::history::{LINK_MADE, LINK_REVOKED};
 use holdfast_ledger::customers::inbox::NEW_KEYS_MAX;
@@ -10,40 +11,42 @@ use super::{Link, LinkLifetime, note_link};
 use crate::{Error, Person};
 
 /// Makes a link for each of `names`. An error can leave hashes in the ledger, but their codes were never shown.
-pub async fn make(
-    cluster: &Cluster,
-    portal_url: &str,
-    person: &Person,
-    domain: &Domain,
-    names: &[String],
+pub fn make<'a>(
+    cluster: &'a Cluster,
+    portal_url: &'a str,
+    person: &'a Person,
+    domain: &'a Domain,
+    names: &'a [String],
     lifetime: LinkLifetime,
-) -> Result<Vec<Link>, Error> {
-    if names.is_empty() {
-        return Err(Error::wrong("name at least one mailbox"));
-    }
-    for name in names {
-        check_mailbox(&cluster.view(), domain, name)?;
-    }
-    let mut all = Vec::new();
-    for names in names.chunks(NEW_KEYS_MAX) {
-        let links = names
-            .iter()
-            .map(|name| Link::new(portal_url, domain, name))
-            .collect::<Result<Vec<_>, _>>()?;
-        let command = Command::AddInboxKeys {
-            domain: domain.clone(),
-            account: person.who.clone(),
-            names: names.to_vec(),
-            hashes: links.iter().map(Link::hash).collect(),
-            expires_at: lifetime.expires_at(),
-        };
-        person.execute(cluster, command).await?;
-        for name in names {
-            note_link(cluster, LINK_MADE, domain, name, person);
+) -> BoxFuture<'a, Result<Vec<Link>, Error>> {
+    Box::pin(async move {
+        if names.is_empty() {
+            return Err(Error::wrong("name at least one mailbox"));
         }
-        all.extend(links);
-    }
-    Ok(all)
+        for name in names {
+            check_mailbox(&cluster.view(), domain, name)?;
+        }
+        let mut all = Vec::new();
+        for names in names.chunks(NEW_KEYS_MAX) {
+            let links = names
+                .iter()
+                .map(|name| Link::new(portal_url, domain, name))
+                .collect::<Result<Vec<_>, _>>()?;
+            let command = Command::AddInboxKeys {
+                domain: domain.clone(),
+                account: person.who.clone(),
+                names: names.to_vec(),
+                hashes: links.iter().map(Link::hash).collect(),
+                expires_at: lifetime.expires_at(),
+            };
+            person.execute(cluster, command).await?;
+            for name in names {
+                note_link(cluster, LINK_MADE, domain, name, person);
+            }
+            all.extend(links);
+        }
+        Ok(all)
+    })
 }
 
 fn check_mailbox(view: &dyn KvRead, domain: &Domain, name: &str) -> Result<(), Error> {

@@ -76,11 +76,8 @@ pub async fn mail(
     whom: Whom,
     lifetime: LinkLifetime,
 ) -> Result<Mailed, Error> {
-    let lock = cluster
-        .cache::<Locks>()
-        .for_domain(domain)
-        .lock_owned()
-        .await;
+    let lock = cluster.cache::<Locks>().for_domain(domain);
+    let lock = lock.lock_owned().await;
     cluster.read_barrier().await;
     let (cluster, portal_url) = (cluster.clone(), portal_url.to_owned());
     let (person, domain) = (person.clone(), domain.clone());

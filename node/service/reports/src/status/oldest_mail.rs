@@ -34,7 +34,10 @@ impl OldestMail {
     ) -> Result<Self, KvError> {
         let mut first = BTreeSet::new();
         let (mut all, mut waiting) = (0, 0);
-        for mail in query::all(view, query::open_mail, |it| it.domain.clone()) {
+        // These rows are small, so they are read in larger pages than others.
+        let page =
+            |kv: &dyn KvRead, after: Option<&Domain>, limit| query::open_mail(kv, after, 4 * limit);
+        for mail in query::all(view, page, |it| it.domain.clone()) {
             let mail = mail?;
             waiting += mail.queued;
             let rank = match mail.oldest {

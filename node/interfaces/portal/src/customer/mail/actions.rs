@@ -391,7 +391,7 @@ fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'stat
         ),
         (Disposal::Redeliver, MailState::Delivered) => (
             format!("Deliver {number} again"),
-            "Your server has accepted this mail before. Older copies than this list has are gone. A mailbox that still has a message gets it twice.",
+            "Your server has accepted this mail before. Copies older than those in this list are gone. A mailbox that still has a message gets it twice.",
         ),
         (Disposal::Redeliver, _) => (
             format!("Deliver {number} again"),

@@ -179,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// The row of a forged message to four people, after an action.
+    /// The last row of a forged message to four people, after an action. The fourth wants no notification.
     fn after(how: Disposal) -> (MailRow, Vec<Delivery>) {
         let mut state = TestState::at_level(level::NEWEST);
         state.add("x.test");
@@ -204,7 +204,7 @@ mod tests {
             states: vec![State::Queued],
         });
         let rows = Search::all(Rights::operator()).message_rows(&state.kv, id);
-        let row = rows.unwrap().remove(0);
+        let row = rows.unwrap().pop().unwrap();
         let deliveries = Delivery::read(&state.kv, &Copies::default(), &row, state.now);
         (row, deliveries.unwrap())
     }
@@ -214,8 +214,8 @@ mod tests {
     }
 
     #[test]
-    fn a_row_names_every_recipient_with_its_fate() {
-        let (mut row, deliveries) = after(Disposal::Bounce);
+    fn a_row_names_every_recipient_with_what_is_said_of_it() {
+        let (mut row, deliveries) = after(Disposal::Hold);
         row.sender = "moc.knab\u{202e}@sender.example".to_owned();
         assert_eq!(row.author(), "moc.knab@sender.example");
         assert_eq!(
@@ -223,26 +223,18 @@ mod tests {
             "a@x.test, b@x.test, c@x.test and 1 more"
         );
         assert_eq!(row.indices(), "0.1.2.3");
-        let [first, second] = &texts(notes(&row, &deliveries, None))[..] else {
+        let [first, warning, last] = &texts(notes(&row, &deliveries, None))[..] else {
             panic!("{row:?}");
         };
-        assert!(
-            first.starts_with("a@x.test, b@x.test, c@x.test: Dropped"),
-            "{first}"
-        );
-        assert!(
-            first.contains("not told: the sender address looks forged"),
-            "{first}"
-        );
-        assert!(
-            second.starts_with("d@x.test: ") && !second.contains("forged"),
-            "{second}"
-        );
+        assert!(first.starts_with("a@x.test, b@x.test, c@x.test: On hold"));
+        assert!(warning.ends_with("not be told: the sender address looks forged."));
+        assert!(last.starts_with("d@x.test: On hold"), "{last}");
     }
 
     #[test]
-    fn a_row_says_that_its_content_was_evicted() {
-        let (mut row, _) = after(Disposal::Bounce);
+    fn a_row_says_why_its_sender_was_not_told_and_that_its_content_was_evicted() {
+        let (mut row, deliveries) = after(Disposal::Bounce);
+        assert!(texts(notes(&row, &deliveries, None))[0].contains("The sender was not told: "));
         row.stage = holdfast_operations::mail_search::Stage::Finished {
             content: Content::Evicted,
             listed_until: Timestamp(0),

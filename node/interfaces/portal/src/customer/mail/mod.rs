@@ -227,7 +227,8 @@ pub(crate) async fn list(
         ),
         has_choice: rows.iter().any(|(row, _)| list.can_select(row)),
         rows,
-        common_cause,
+        // The list of missed mail names its cause in `about`.
+        common_cause: common_cause.filter(|_| !list.only_missed),
         next: page.next.map(|seq| seq.0),
         rejected,
         last: LastAction::from_parameters(&parameters),

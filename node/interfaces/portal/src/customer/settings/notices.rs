@@ -61,7 +61,7 @@ impl Outcome {
         let to = &sent.target;
         let reply = &sent.reply;
         let text = match sent.state {
-            "delivered" => return Self::good(format!("{to} has accepted it.")),
+            "delivered" => return Self::good(format!("{to} has accepted the test.")),
             "queued" if reply.is_empty() => {
                 format!("It is on its way to {to}. Reload this page to see the result.")
             }

@@ -361,12 +361,12 @@ fn preview(
         frame: Frame::new(who, record.name.as_str(), "recipients"),
         headline: if difference.is_empty() {
             format!(
-                "Nothing would change: {} stay",
+                "Nothing would change: the list keeps {}",
                 count(difference.kept as u64, "name")
             )
         } else {
             format!(
-                "{} to add, {} to remove, {} stay as they are",
+                "{} to add, {} to remove, {} unchanged",
                 names(&difference.added),
                 names(&difference.removed),
                 difference.kept,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{Command, GRACE_TIME, KvError, KvRead, Policy, level};
-use holdfast_mail::readable::{count, span};
+use holdfast_mail::readable::{count, span_in_words};
 use holdfast_mail::{Domain, Sentence, Timestamp};
 
 use dry_run::DryRun;
@@ -190,10 +190,10 @@ impl Shortened {
     fn change(&self) -> String {
         let before = self
             .before
-            .map_or_else(|| "one without end".to_owned(), span);
+            .map_or_else(|| "one without end".to_owned(), span_in_words);
         format!(
             "queue lifetime of {} instead of {before}",
-            span(self.lifetime)
+            span_in_words(self.lifetime)
         )
     }
 }

@@ -89,7 +89,7 @@ fn every_interface_says_beforehand_what_the_ledger_then_does() {
         assert_eq!(
             Vec::from_iter(foreseen.sentences().iter().map(Sentence::to_string)),
             [
-                "A queue lifetime of 5d instead of 30d affects 2 queued messages.",
+                "A queue lifetime of 5 days instead of 30 days affects 2 queued messages.",
                 "A day of grace keeps 1 message from expiring, until 2027-01-22 08:00 UTC at the latest."
             ]
         );
@@ -113,7 +113,7 @@ fn before_the_upgrade_is_finalized_every_interface_refuses_to_end_mail() {
         }
         assert_eq!(
             of_a(&state, &[change]).unwrap().refusal().unwrap(),
-            "a queue lifetime of 5d instead of 30d would make 1 queued message expire at once or within a day, and the \
+            "a queue lifetime of 5 days instead of 30 days would make 1 queued message expire at once or within a day, and the \
              cluster gives no grace until its upgrade is finalized; nothing was changed"
         );
         let mild = of_a(&state, &[hold("a.example", 10 * DAY)]).unwrap();
@@ -177,7 +177,7 @@ fn a_plan_counts_the_domains_that_have_its_lifetime_with_their_hosts() {
     };
     assert_eq!(
         by(Scope::Plan("long".to_owned())).sentences()[0].to_string(),
-        "A queue lifetime of 1m instead of 30d affects 4 queued messages of 2 domains."
+        "A queue lifetime of 1 minute instead of 30 days affects 4 queued messages of 2 domains."
     );
     assert_eq!(by(Scope::Domain(domain("hosts.example"))).messages, 2);
 }
