@@ -1,12 +1,12 @@
 //! The domains with the oldest mail, for `holdfast status`.
 
-use std::collections::BTreeSet;
-
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::state::{DomainState, Service, States};
 use holdfast_operations::mail_search::{self, Tally};
+
+const PAGE: usize = 1024;
 
 /// The domains with the oldest mail, queued or refused. After them come those that have only mail on hold.
 pub(crate) struct OldestMail {
@@ -32,24 +32,27 @@ impl OldestMail {
         limit: usize,
         now: Timestamp,
     ) -> Result<Self, KvError> {
-        let mut first = BTreeSet::new();
+        let mut first = Vec::new();
+        let mut after = None;
         let (mut all, mut waiting) = (0, 0);
-        // These rows are small, so they are read in larger pages than others.
-        let page =
-            |kv: &dyn KvRead, after: Option<&Domain>, limit| query::open_mail(kv, after, 4 * limit);
-        for mail in query::all(view, page, |it| it.domain.clone()) {
-            let mail = mail?;
-            waiting += mail.queued;
-            let rank = match mail.oldest {
-                Some(seq) => Some((false, seq)),
-                None => oldest(view, &mail.domain)?.map(|row| (row.on_hold, row.seq)),
-            };
-            if let Some(rank) = rank {
-                all += 1;
-                first.insert((rank, mail.domain));
+        loop {
+            let page = query::open_mail(view, after.as_ref(), PAGE)?;
+            after = page.get(PAGE - 1).map(|mail| mail.domain.clone());
+            for mail in page {
+                waiting += mail.queued;
+                let rank = match mail.oldest {
+                    Some(seq) => Some((false, seq)),
+                    None => oldest(view, &mail.domain)?.map(|row| (row.on_hold, row.seq)),
+                };
+                if let Some(rank) = rank {
+                    all += 1;
+                    first.push((rank, mail.domain));
+                }
             }
-            if first.len() > limit {
-                first.pop_last();
+            first.sort();
+            first.truncate(limit);
+            if after.is_none() {
+                break;
             }
         }
         let more = all - first.len() as u64;
