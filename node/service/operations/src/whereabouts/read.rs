@@ -12,7 +12,9 @@ use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 use super::{FailedTries, Meaning, Message, Reason, Recipient, Schedule};
 use crate::mail_search::{MailRow, Rights, RowRecipient, Search};
 
-/// All recipients of a message, whoever reads. `None`: the message is neither open nor listed as finished.
+/// Finds all recipients of a message, in all domains. The caller must remove those that its reader may not see.
+///
+/// Returns `None` if the ledger no longer knows the message.
 pub fn locate(
     view: &dyn KvRead,
     id: MessageId,
