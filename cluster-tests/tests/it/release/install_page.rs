@@ -1,4 +1,4 @@
-//! Follows `ops/manual/install.md` on three new machines. The test types each line of "Set up a cluster" where the page
+//! Follows `ops/manual/guides/install.md` on three new machines. The test types each line of "Set up a cluster" where the page
 //! says, pastes the lines that the first machine prints, and publishes the records that `domain add` prints.
 
 use std::fs;
@@ -142,7 +142,7 @@ pub(super) fn wait_until_it_says(server: &Server, line: &str, words: &str) -> St
 
 /// The lines to type in a section of the manual, each with the machines of its heading.
 pub(super) fn lines(page: &str, section: &str) -> Vec<(&'static [usize], String)> {
-    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/manual");
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/manual/guides");
     let page = fs::read_to_string(manual.join(page)).expect(page);
     let (_, section) = page
         .split_once(&format!("\n## {section}\n"))

@@ -68,7 +68,7 @@ impl Fleet {
         names
     }
 
-    /// Follows `ops/manual/upgrade.md`.
+    /// Follows `ops/manual/guides/upgrade.md`.
     fn exchange(&mut self, sandbox: &mut Sandbox, name: &str, binary: &Path) {
         let other = self.runs.keys().find(|other| *other != name);
         let other = other.expect("three nodes").clone();

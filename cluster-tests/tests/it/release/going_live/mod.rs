@@ -1,5 +1,5 @@
-//! From three empty machines to a cluster that is ready. The test types each line of `ops/manual/install.md` and
-//! `ops/manual/going-live.md`, and does what they say in words. It changes only the authority, and shortens two waits:
+//! From three empty machines to a cluster that is ready. The test types each line of `ops/manual/guides/install.md` and
+//! `ops/manual/guides/going-live.md`, and does what they say in words. It changes only the authority, and shortens two waits:
 //! the drill, and the minute before a page.
 
 mod faults;

@@ -11,7 +11,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 /// The manual's page about the configuration file, which becomes holdfast.toml(5).
-const SETTINGS: &str = include_str!("../../../../../ops/manual/settings.md");
+const SETTINGS: &str = include_str!("../../../../../ops/manual/reference/settings.md");
 
 pub(crate) fn run(dir: &Path, output: Output) -> Result<Exit, Failure> {
     let failed = |error| Failure::new(format!("{} could not be written", dir.display()), error);
