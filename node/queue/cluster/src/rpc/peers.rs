@@ -8,7 +8,7 @@ use holdfast_cluster_proto as wire;
 use holdfast_cluster_proto::bodies_client::BodiesClient;
 use holdfast_cluster_proto::members_client::MembersClient;
 use holdfast_cluster_proto::raft_client::RaftClient;
-use holdfast_net::between_nodes::{Segments, Statistics};
+use holdfast_net::between_nodes::Statistics;
 use holdfast_net::grpc::counted_channel;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::tls::ClusterClient;
@@ -43,9 +43,6 @@ pub(crate) enum Purpose {
     /// Only probes, so that they wait behind nothing.
     Probe,
 }
-
-/// With fewer segments, one lost packet would look like a bad line. A quiet link sends so many in about a minute.
-const SEGMENTS_MIN: u64 = 100;
 
 struct Connection {
     address: String,
@@ -123,9 +120,7 @@ impl Peers {
     /// count, because a large transfer loses packets on any line when it finds the line's speed.
     pub(crate) fn lost_per_million(&self, node: u64) -> Option<u32> {
         let segments = |purpose| self.statistics(node, purpose).segments();
-        let Segments { sent, sent_again } = segments(Purpose::Pulse) + segments(Purpose::Probe);
-        let lost = (sent >= SEGMENTS_MIN).then(|| sent_again.min(sent) * 1_000_000 / sent)?;
-        lost.try_into().ok()
+        (segments(Purpose::Pulse) + segments(Purpose::Probe)).lost_per_million()
     }
 
     /// Makes new connections from now on, because this node's credentials have changed. Requests on the old

@@ -19,12 +19,31 @@ const PERIOD: Duration = Duration::from_secs(300);
 /// How often a connection that sends reads the kernel's counters.
 const READ_EVERY: Duration = Duration::from_secs(1);
 
+/// Fewer segments say nothing about a line. A quiet link sends so many in about a minute.
+const SENT_MIN: u64 = 100;
+
+/// Fewer repeated segments are no loss. The kernel also repeats a segment when a busy machine acknowledges it late.
+const SENT_AGAIN_MIN: u64 = 8;
+
 /// Segments with data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Segments {
     /// With those that were sent again.
     pub sent: u64,
     pub sent_again: u64,
+}
+
+impl Segments {
+    /// `None`: too few were sent to tell.
+    pub fn lost_per_million(self) -> Option<u32> {
+        if self.sent < SENT_MIN {
+            return None;
+        }
+        if self.sent_again < SENT_AGAIN_MIN {
+            return Some(0);
+        }
+        u32::try_from(self.sent_again.min(self.sent) * 1_000_000 / self.sent).ok()
+    }
 }
 
 impl Add for Segments {
@@ -219,6 +238,20 @@ mod tests {
             theirs.read_u8().await.unwrap();
             theirs.write_u8(1).await.unwrap();
             ours.read_u8().await.unwrap();
+        }
+    }
+
+    #[test]
+    fn a_few_repeated_segments_are_no_loss_but_a_quiet_link_shows_two_percent() {
+        for (sent, sent_again, lost) in [
+            (99, 50, None),
+            (100, 1, Some(0)),
+            (300, 7, Some(0)),
+            (100, 10, Some(100_000)),
+            (500, 10, Some(20_000)),
+        ] {
+            let segments = Segments { sent, sent_again };
+            assert_eq!(segments.lost_per_million(), lost, "{segments:?}");
         }
     }
 
