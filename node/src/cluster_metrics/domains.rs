@@ -60,7 +60,7 @@ impl Page<'_, '_> {
         )?;
         self.labelled(
             "domain_oldest_seconds",
-            "Age of a domain's oldest queued message, for the same domains",
+            "Age of a domain's oldest queued message. Only the 100 longest queues have this metric",
             "domain",
             queues().map(|(_, domain, age)| (domain.to_string(), age.as_secs_f64())),
         )

@@ -62,7 +62,7 @@ impl Page<'_, '_> {
     pub(super) fn fates(&mut self, fates: &Fates) -> fmt::Result {
         let mut encoder = self.0.encode_descriptor(
             "recipients_finished",
-            "Recipients that got a fate, in the whole cluster",
+            "Recipients whose mail was delivered, bounced, dropped or discarded, in the whole cluster. Labels: fate",
             None,
             MetricType::Counter,
         )?;
@@ -78,7 +78,7 @@ impl Page<'_, '_> {
         )?;
         self.counter(
             "recipients_reopened",
-            "Recipients whose fate was taken back: they were redelivered, or got another fate",
+            "Recipients that had counted as finished, and were then redelivered or ended in another way",
             fates.recipients.reopened,
         )?;
         self.labelled(
@@ -104,7 +104,7 @@ impl Page<'_, '_> {
         )?;
         self.labelled(
             "grace_messages",
-            "Messages of a domain that expire when the grace of its shorter queue lifetime ends",
+            "Messages of a domain that are older than its shortened queue lifetime, and expire within a day of that change",
             "domain",
             fates.in_grace.iter().cloned(),
         )?;

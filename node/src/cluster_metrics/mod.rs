@@ -120,7 +120,7 @@ impl Collector for ClusterMetrics {
                 page.domains(self.surveys.last().as_deref(), &queue.longest)?;
                 page.gauge(
                     "notices_queued",
-                    "Notices of events that their targets have not accepted yet",
+                    "Notices of events that their mailbox or webhook has not accepted yet",
                     notices as f64,
                 )?;
                 page.fates(&fates)?;
@@ -177,9 +177,10 @@ impl Page<'_, '_> {
         label: &str,
         values: impl IntoIterator<Item = (String, f64)>,
     ) -> fmt::Result {
+        let help = format!("{help}. Labels: {label}");
         let mut encoder = self
             .0
-            .encode_descriptor(name, help, None, MetricType::Gauge)?;
+            .encode_descriptor(name, &help, None, MetricType::Gauge)?;
         for (at, value) in values {
             let labels = [(label, at.as_str())];
             ConstGauge::new(value).encode(encoder.encode_family(&labels)?)?;
@@ -203,7 +204,11 @@ impl Page<'_, '_> {
             "1 on the leader",
             f64::from(measured.leader == Some(cluster.me().id)),
         )?;
-        self.gauge("raft_term", "The term of the leader", measured.term as f64)?;
+        self.gauge(
+            "raft_term",
+            "The term of the leader: a number that rises with each election",
+            measured.term as f64,
+        )?;
         self.counter(
             "raft_leader_changes",
             "How often the leader has changed since this node started",
@@ -292,7 +297,7 @@ impl Page<'_, '_> {
     fn bounced(&mut self, cluster: &Cluster) -> fmt::Result {
         let mut encoder = self.0.encode_descriptor(
             "mail_given_back",
-            "Messages that this node bounced: expired, refused by the primary, or bounced by hand",
+            "Messages that this node bounced: expired, refused by the primary, or bounced by hand. Labels: why",
             None,
             MetricType::Counter,
         )?;

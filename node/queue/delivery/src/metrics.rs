@@ -58,7 +58,7 @@ impl Counters {
             ),
             (
                 "refused",
-                "Recipients that a primary refused; their mail is kept or bounced, as the ledger decides",
+                "Recipients that a primary refused; their mail is kept or bounced",
                 &self.refused,
             ),
             (
@@ -99,7 +99,7 @@ impl Counters {
             ),
             (
                 "reports_written",
-                "Notifications to senders that this node wrote",
+                "Notifications to senders, such as bounces, that this node wrote",
                 &self.reports_written,
             ),
             (
@@ -134,7 +134,7 @@ impl Counters {
             ),
             (
                 "notices_dropped",
-                "Notices that their target refused, or did not accept in three days",
+                "Notices that their mailbox or webhook refused, or did not accept in three days",
                 &self.notices_dropped,
             ),
         ];

@@ -1,6 +1,9 @@
 //! The metrics of port 25 and submission.
 
-use prometheus_client::encoding::EncodeLabelSet;
+use std::fmt;
+
+use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -30,6 +33,20 @@ pub(super) struct FilterCheck {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct Passed {
     pub(super) outcome: &'static str,
+}
+
+/// Lists a family's type and help before it has a value, as for all other metrics. The manual is made from that list.
+#[derive(Debug)]
+struct AlwaysListed<M>(M);
+
+impl<M: EncodeMetric> EncodeMetric for AlwaysListed<M> {
+    fn encode(&self, encoder: MetricEncoder) -> fmt::Result {
+        self.0.encode(encoder)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        self.0.metric_type()
+    }
 }
 
 pub(super) struct Counters {
@@ -82,27 +99,27 @@ impl Counters {
         );
         registry.register(
             "refused",
-            "Connections, commands and messages rejected, by reason",
-            self.refused.clone(),
+            "Connections, commands and messages that this node rejected. Labels: reason",
+            AlwaysListed(self.refused.clone()),
         );
         registry.register(
             "sender_checks",
-            "Messages whose senders were checked, by method (spf, dkim, dmarc) and result",
-            self.sender_checks.clone(),
+            "Messages whose senders were checked by SPF, DKIM and DMARC. Labels: method, result",
+            AlwaysListed(self.sender_checks.clone()),
         );
         registry.register(
             "filter_checks",
-            "Questions to filters about clients and messages, by filter and result",
-            self.filter_checks.clone(),
+            "Questions to filters about clients and messages. Labels: filter, result",
+            AlwaysListed(self.filter_checks.clone()),
         );
         registry.register(
             "passed",
-            "Messages passed through to the primary, by outcome (accepted, refused, queued, in_doubt)",
-            self.passed.clone(),
+            "Messages passed through to the primary: accepted, refused, queued, or in_doubt (no answer came). Labels: outcome",
+            AlwaysListed(self.passed.clone()),
         );
         registry.register(
             "accept_seconds",
-            "From the end of a message to its 250, without messages passed through",
+            "Time from the end of a message to its 250, without messages passed through",
             self.accept_seconds.clone(),
         );
     }

@@ -33,7 +33,7 @@ pub(crate) enum Plan {
         #[command(flatten)]
         offer: Offer,
     },
-    /// Change what a plan offers, at once for all domains that are on it; what is not named stays as it
+    /// Change what a plan offers, at once for all domains that are on it. What is not named stays as it
     /// is, and running orders pay the new price for the current month
     Set {
         /// The plan
@@ -49,9 +49,9 @@ pub(crate) enum Plan {
         #[arg(long)]
         dry_run: bool,
     },
-    /// All plans
+    /// List the plans
     List,
-    /// One plan
+    /// Show one plan
     Show {
         /// The plan
         name: String,

@@ -66,7 +66,7 @@ pub(crate) struct DomainChange {
 /// What a domain has of plans; what is not named stays as it is.
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Subscription {
-    /// The plan it is on; `none`. What is set for the domain itself goes before what the plan says
+    /// The domain's plan, or `none`. The domain's own settings override those of the plan
     #[arg(long, value_name = "NAME")]
     pub(crate) plan: Option<String>,
     /// Steps of extra quota, beside what the plan includes

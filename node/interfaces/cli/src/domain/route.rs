@@ -15,33 +15,33 @@ use crate::output::{self, Output};
 
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Route {
-    /// To the configured `primary`, or to the hosts that the domain's `mx` records name before ours
+    /// Deliver to the configured `primary`, or to the hosts that the domain's `mx` records name before ours
     #[arg(long, value_enum, value_name = "WHERE")]
     pub(crate) to: Option<To>,
-    /// By which protocol
+    /// The protocol that the primary speaks
     #[arg(long, value_enum)]
     pub(crate) protocol: Option<Protocol>,
-    /// TLS where it is offered (`opportunistic`); no mail without it (`required`); nor to a
-    /// certificate that is not good for the host's name (`verified`)
+    /// `opportunistic` uses TLS if the primary offers it. `required` sends no mail without TLS. `verified` also
+    /// needs a certificate that is valid for the host's name
     #[arg(long, value_enum, value_name = "WHEN")]
     pub(crate) tls: Option<Tls>,
-    /// Log in there under this name; needs TLS that is required
+    /// Log in at the primary with this name; TLS must be `required` or `verified`
     #[arg(long, value_name = "USER", requires = "secret_file")]
     pub(crate) login: Option<String>,
-    /// The login's secret, the only line of a file, or of standard input: -
+    /// The file whose only line is the login's secret; `-` reads standard input
     #[arg(long, value_name = "FILE", requires = "login")]
     pub(crate) secret_file: Option<PathBuf>,
     /// Do not log in
     #[arg(long, conflicts_with = "login")]
     pub(crate) no_login: bool,
-    /// No mail to another public key than this: the SHA-256 of its SubjectPublicKeyInfo
+    /// Deliver only to a server with this public key: the SHA-256 of its SubjectPublicKeyInfo
     #[arg(long, value_name = "HEX")]
     pub(crate) pin: Option<String>,
     /// Accept any key
     #[arg(long, conflicts_with = "pin")]
     pub(crate) no_pin: bool,
-    /// Mail for hosts below the domain, as user@pc.example.org: taken, queued for each host, and
-    /// delivered to the machine it names (`direct`), or rejected
+    /// What becomes of mail for subdomains, such as user@pc.example.org: `direct` queues it, and delivers it to
+    /// that host; `refuse` rejects it
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) hosts: Option<Hosts>,
     /// Tell the primary which client sent a message, so that it can check the sender itself: by Postfix's

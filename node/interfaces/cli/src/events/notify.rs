@@ -49,11 +49,11 @@ enum Command {
         /// Its address or id
         target: String,
     },
-    /// The targets
+    /// List the mailboxes and webhooks that get notices
     List,
-    /// The last notices, and what became of them
+    /// List the last notices, and what became of them
     Log,
-    /// Stop the notices to a target
+    /// Stop the notices to a mailbox or a webhook
     Remove {
         /// Its address or id
         target: String,

@@ -1,5 +1,7 @@
 //! Manual, runbooks, alerts and dashboards agree with the program.
 
+use std::path::{Path, PathBuf};
+
 use crate::alone::{Alone, holdfast, read, repository, text};
 
 /// The names of the series on a page of metrics.
@@ -28,7 +30,7 @@ fn named(text: &str) -> std::collections::BTreeSet<String> {
 #[test]
 fn every_series_that_dashboards_and_alerts_name_is_exported() {
     let node = Alone::start("series");
-    // A series with a label appears with its first value.
+    // A node that answers on port 25 has registered all metrics.
     assert!(node.refused().starts_with("550 "));
     let page = node.get("/metrics");
     let exported = series(&page);
@@ -99,13 +101,10 @@ fn every_alert_has_its_page_and_every_page_its_alert() {
 #[test]
 fn runbooks_and_manual_name_only_commands_that_exist() {
     let mut commands = std::collections::BTreeSet::new();
-    let folders = ["ops/runbooks", "ops/manual"].map(|folder| repository().join(folder));
-    let pages = folders
-        .iter()
-        .flat_map(|folder| folder.read_dir().expect("pages"))
-        .map(|page| page.expect("it").path());
-    for page in pages.filter(|path| !path.ends_with("pictures")) {
-        let text = std::fs::read_to_string(page).expect("a page");
+    let pages = ["ops/runbooks", "ops/manual"].map(|folder| files_below(folder, "md"));
+    for (_, text) in pages.iter().flatten() {
+        // Fenced blocks have output, and commands after a prompt. The test that plays the guides runs those.
+        let text = String::from_iter(text.split("\n```").step_by(2));
         let blocks = text.lines().filter_map(|line| line.strip_prefix("    "));
         // Code in a list has a deeper indent.
         let blocks = blocks.map(str::trim_start);
@@ -142,14 +141,26 @@ fn runbooks_and_manual_name_only_commands_that_exist() {
     }
 }
 
-/// The pages in a folder, each with its text.
-fn pages(folder: &str) -> Vec<(std::path::PathBuf, String)> {
-    let files = repository().join(folder).read_dir().expect("pages");
-    let files = files.map(|page| page.expect("it").path());
-    let pages = files.filter(|path| path.extension().is_some_and(|it| it == "md"));
-    pages
-        .map(|path| (path.clone(), std::fs::read_to_string(path).expect("a page")))
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = repository().join(folder).read_dir().expect("a folder");
+    entries.map(|entry| entry.expect("it").path())
+}
+
+/// The files with this extension in a folder, each with its text.
+fn files(folder: impl AsRef<Path>, extension: &str) -> Vec<(PathBuf, String)> {
+    entries(folder.as_ref())
+        .filter(|path| path.extension().is_some_and(|it| it == extension))
+        .map(|path| (path.clone(), std::fs::read_to_string(path).expect("a text")))
         .collect()
+}
+
+/// The same, with those of all folders below it.
+pub(crate) fn files_below(folder: impl AsRef<Path>, extension: &str) -> Vec<(PathBuf, String)> {
+    let mut found = files(&folder, extension);
+    for inner in entries(folder.as_ref()).filter(|it| it.is_dir() && !it.ends_with("target")) {
+        found.extend(files_below(inner, extension));
+    }
+    found
 }
 
 #[test]
@@ -165,10 +176,10 @@ fn every_link_leads_to_a_file_and_a_heading() {
         "node",
         "cluster-tests",
         "ops/bench",
-        "ops/manual",
         "ops/runbooks",
     ];
-    for (page, text) in folders.into_iter().flat_map(pages) {
+    let pages = folders.into_iter().flat_map(|folder| files(folder, "md"));
+    for (page, text) in pages.chain(files_below("ops/manual", "md")) {
         let links = text
             .split("](")
             .skip(1)
@@ -196,16 +207,26 @@ fn every_link_leads_to_a_file_and_a_heading() {
 
 #[test]
 fn the_manual_has_a_whole_index_and_feature_levels_only_for_upgrades() {
-    let (pages, index) = (pages("ops/manual"), read("ops/manual/README.md"));
-    for (page, text) in pages {
-        let name = page.file_name().and_then(|it| it.to_str()).expect("a name");
+    let (manual, index) = (
+        repository().join("ops/manual"),
+        read("ops/manual/README.md"),
+    );
+    for (page, text) in files_below(&manual, "md") {
+        let name = page.strip_prefix(&manual).expect("a page of the manual");
+        let name = name.to_str().expect("a name");
         assert!(
             name == "README.md" || index.contains(&format!("({name})")),
             "{name} is not in the index"
         );
-        let is_about_upgrades = ["changes.md", "upgrade.md"].contains(&name);
+        let is_about_upgrades = [
+            "guides/upgrade.md",
+            "reference/changes.md",
+            "reference/older-upgrades.md",
+        ]
+        .contains(&name);
+        let explains_output = ["reference/events.md", "reference/glossary.md"].contains(&name);
         assert!(
-            is_about_upgrades || !text.contains("feature level"),
+            is_about_upgrades || explains_output || !text.contains("feature level"),
             "{name}"
         );
     }

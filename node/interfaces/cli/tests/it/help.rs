@@ -47,7 +47,7 @@ fn add_pages(path: &mut Vec<String>, known: &[String], all: &mut String) {
         *all += &format!("+ {paragraph}\n");
     }
     let known = if path.is_empty() { &long } else { known };
-    for name in commands(&short) {
+    for name in groups(&short).into_iter().flat_map(|(_, names)| names) {
         path.push(name);
         add_pages(path, known, all);
         path.pop();
@@ -55,7 +55,7 @@ fn add_pages(path: &mut Vec<String>, known: &[String], all: &mut String) {
 }
 
 /// The paragraphs of a page, each in one line, without headings.
-fn paragraphs(help: &str) -> Vec<String> {
+pub(crate) fn paragraphs(help: &str) -> Vec<String> {
     let is_heading = |line: &&str| !line.starts_with(' ') && line.ends_with(':');
     let lines = Vec::from_iter(help.lines().filter(|line| !is_heading(line)));
     let joined = lines
@@ -68,15 +68,21 @@ fn words(text: &str) -> String {
     Vec::from_iter(text.split_whitespace()).join(" ")
 }
 
-/// The subcommands on a page.
-fn commands(help: &str) -> Vec<String> {
-    let lists = help
-        .split("\n\n")
+/// The subcommands on a page, by their headings.
+pub(crate) fn groups(help: &str) -> Vec<(&str, Vec<String>)> {
+    help.split("\n\n")
         .skip(2)
-        .take_while(|it| !it.starts_with("Options"));
+        .take_while(|it| !it.starts_with("Options"))
+        .filter_map(|it| it.split_once(":\n"))
+        .map(|(heading, list)| (heading, commands(list)))
+        .filter(|(_, names)| !names.is_empty())
+        .collect()
+}
+
+fn commands(list: &str) -> Vec<String> {
     // Second lines have a deeper indent.
-    let names = lists
-        .flat_map(str::lines)
+    let names = list
+        .lines()
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names
         .filter(|name| {
@@ -86,7 +92,7 @@ fn commands(help: &str) -> Vec<String> {
         .collect()
 }
 
-fn help(path: &[String], option: &str) -> String {
+pub(crate) fn help(path: &[String], option: &str) -> String {
     let ran = Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .args(path)
         .arg(option)

@@ -13,5 +13,6 @@ mod masks;
 mod mistakes;
 mod offline;
 mod package;
+mod reference;
 mod sessions;
 mod traces;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Domain, Timestamp};
 
-use super::{Events, Fault};
+use super::{Events, Fault, kinds};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Cancellations {
@@ -29,18 +29,12 @@ impl Events {
             let fault = Fault {
                 was: was.delayed.contains(name),
                 is: is.delayed.contains(name),
-                begins: (
-                    "cancellation_delayed",
-                    "HoldfastMailDamaged",
-                    format!(
-                        "the cancellation of {name} does not end while the domain has damaged mail: `holdfast mail list \
-                         --on-hold --reply damaged`"
-                    ),
+                kind: kinds::CANCELLATION_DELAYED,
+                begins: format!(
+                    "the cancellation of {name} does not end while the domain has damaged mail: `holdfast mail list \
+                     --on-hold --reply damaged`"
                 ),
-                ends: (
-                    "cancellation_delayed_no_more",
-                    format!("no damaged mail delays the cancellation of {name} any more"),
-                ),
+                ends: format!("no damaged mail delays the cancellation of {name} any more"),
             };
             if let Some(event) = self.of_fault(fault) {
                 event.domain = name.to_string();
@@ -51,7 +45,7 @@ impl Events {
                 "{name} is retired: its cancellation has ended, and its finished mail is still kept. To bring it back: \
                  `holdfast domain resume {name}`"
             );
-            self.add("domain_retired", true, text).domain = name.to_string();
+            self.add(kinds::DOMAIN_RETIRED, true, text).domain = name.to_string();
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_report_proto as report;
 
-use super::{Events, Fault};
+use super::{Events, Fault, kinds};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Copies {
@@ -39,29 +39,25 @@ impl Events {
             // Each further lost copy is reported as a new fault.
             was: was.fewest.is_some_and(|was| is.fewest.is_none_or(|is| was <= is)),
             is: is.fewest.is_some(),
-            begins: (
-                "copies_missing",
-                "HoldfastCopiesMissing",
-                format!("bodies are missing at {nodes}, and are being fetched; the fewest good copies of a message: {fewest}"),
-            ),
-            ends: ("copies_complete", "no node that answers lacks a body that another one has".into()),
+            kind: kinds::COPIES_MISSING,
+            begins: format!("bodies are missing at {nodes}, and are being fetched; the fewest good copies of a message: {fewest}"),
+            ends: "no node that answers lacks a body that another one has".into(),
         });
         for id in is.unreadable.difference(&was.unreadable) {
             let text = format!("no node that answers can read message {id}");
-            self.add("message_unreadable", false, text).alert = "HoldfastMailDamaged".into();
+            self.add(kinds::MESSAGE_UNREADABLE, false, text);
         }
         for id in is.damaged.difference(&was.damaged) {
             let text = format!(
                 "message {id} is damaged, and on hold: bring back a node that has a copy, or bounce it with `holdfast \
                  mail bounce --on-hold {id}`"
             );
-            self.add("message_damaged", false, text).alert = "HoldfastMailDamaged".into();
+            self.add(kinds::MESSAGE_DAMAGED, false, text);
         }
         let is_bad = |copies: &Copies| !copies.unreadable.is_empty() || !copies.damaged.is_empty();
         if is_bad(was) && !is_bad(is) {
-            self.add(
-                "no_message_damaged",
-                true,
+            self.end(
+                kinds::MESSAGE_DAMAGED,
                 "no message is damaged any more".into(),
             );
         }

@@ -9,7 +9,7 @@ use holdfast_mail::Timestamp;
 use holdfast_operations::domains::setup::node_addresses;
 use holdfast_operations::domains::state::{DomainState, Problem, QUEUED_AFTER, Service, States};
 
-use super::{Events, Fault, messages, problems};
+use super::{Events, Fault, kinds, messages, problems};
 
 /// The threshold of the alert HoldfastMailHeldLong.
 const QUEUED_LONG: Duration = Duration::from_secs(3 * 86_400);
@@ -128,16 +128,13 @@ impl Events {
         self.of_fault(Fault {
             was: was.client_unknown.is_some(),
             is: is.client_unknown.is_some(),
-            begins: (
-                "client_unknown",
-                "",
-                format!(
-                    "the primary of {name} does not learn which client sent a message, and gets the mail without \
-                     that: {}. See `holdfast domain check {name}`",
-                    is.client_unknown.as_deref().unwrap_or_default()
-                ),
+            kind: kinds::CLIENT_UNKNOWN,
+            begins: format!(
+                "the primary of {name} does not learn which client sent a message, and gets the mail without \
+                 that: {}. See `holdfast domain check {name}`",
+                is.client_unknown.as_deref().unwrap_or_default()
             ),
-            ends: ("client_known", format!("the primary of {name} learns again which client sent a message")),
+            ends: format!("the primary of {name} learns again which client sent a message"),
         });
         for event in &mut self.list[first..] {
             event.domain = name.into();
@@ -150,15 +147,15 @@ impl Events {
         match (was.queued, is.queued) {
             (None, Some(since)) => {
                 let text = format!("mail of {name} is queued: {} so far", messages(is.messages));
-                let event = self.add("mail_held", false, text);
+                let event = self.add(kinds::MAIL_HELD, false, text);
                 event.at_ms = since.0;
                 if is.is_queued_long {
-                    event.alert = "HoldfastMailHeldLong".into();
+                    event.alert = kinds::MAIL_HELD_LONG.alert.into();
                 }
             }
             (Some(_), Some(_)) if is.is_queued_long && !was.is_queued_long => {
                 let text = format!("mail of {name} has been queued for three days");
-                self.add("mail_held_long", false, text).alert = "HoldfastMailHeldLong".into();
+                self.add(kinds::MAIL_HELD_LONG, false, text);
             }
             (Some(_), None) if undelivered > returned => {
                 let text = format!(
@@ -166,12 +163,12 @@ impl Events {
                      {name} --finished`",
                     messages(undelivered)
                 );
-                self.add("mail_undelivered", false, text);
+                self.add(kinds::MAIL_UNDELIVERED, false, text);
             }
             // If mail has bounced, the event below reports that instead.
             (Some(_), None) if returned == 0 => {
                 let text = format!("no mail of {name} waits for delivery any more");
-                self.add("mail_drained", true, text);
+                self.end(kinds::MAIL_HELD, text);
             }
             _ => {}
         }
@@ -180,7 +177,7 @@ impl Events {
                 "{} of {name} bounced: the queue lifetime was over",
                 messages(returned)
             );
-            self.add("mail_given_back", false, text).alert = "HoldfastMailGivenBack".into();
+            self.add(kinds::MAIL_GIVEN_BACK, false, text);
         }
     }
 }

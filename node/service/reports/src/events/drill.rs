@@ -8,7 +8,7 @@ use holdfast_mail::Timestamp;
 use holdfast_operations::Error;
 use holdfast_report_proto as report;
 
-use super::Events;
+use super::{Events, kinds};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Drill {
@@ -85,7 +85,7 @@ impl Events {
         let what = &is.what;
         if is.under_way && was.is_none() {
             let text = format!("a drill is running, {what}: what fails may be simulated");
-            self.add("drill_begun", false, text);
+            self.add(kinds::DRILL_BEGUN, false, text);
         }
         let (Some((verdict, why)), true) = (&is.ended, was.is_none_or(|was| was.ended.is_none()))
         else {
@@ -93,12 +93,12 @@ impl Events {
         };
         let (word, good, alert) = match verdict {
             DrillVerdict::Passed => ("has passed", true, ""),
-            DrillVerdict::Failed => ("failed", false, "HoldfastDrillFailed"),
+            DrillVerdict::Failed => ("failed", false, kinds::DRILL_ENDED.alert),
             DrillVerdict::Stopped => ("was stopped", true, ""),
             DrillVerdict::Unknown | DrillVerdict::Unspecified => ("has no result", false, ""),
         };
         let text = format!("the drill is over; {what} {word}: {why}");
-        let event = self.add("drill_ended", good, text);
+        let event = self.add(kinds::DRILL_ENDED, good, text);
         event.alert = alert.into();
         if was.is_none() {
             event.at_ms = is.at.0;

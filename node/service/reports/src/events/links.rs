@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_mail::Timestamp;
 use holdfast_report_proto as report;
 
-use super::Events;
+use super::{Events, kinds};
 
 /// A link must work for this time before its problem is over, so that a flapping link is reported once.
 const STEADY: Duration = Duration::from_secs(60);
@@ -39,13 +39,11 @@ impl Links {
 impl Events {
     pub(super) fn of_links(&mut self, Links(was): &Links, Links(is): &Links) {
         for ((from, _), (text, _)) in is.iter().filter(|(link, _)| !was.contains_key(link)) {
-            let event = self.add("link_broken", false, text.clone());
-            event.node = from.clone();
-            event.alert = "HoldfastLinkBroken".into();
+            self.add(kinds::LINK_BROKEN, false, text.clone()).node = from.clone();
         }
         for (from, to) in was.keys().filter(|link| !is.contains_key(link)) {
             let text = format!("the link from {from} to {to} has had no fault for a minute");
-            self.add("link_works", true, text).node = from.clone();
+            self.end(kinds::LINK_BROKEN, text).node = from.clone();
         }
     }
 }

@@ -9,6 +9,7 @@ mod copies;
 mod domain;
 pub(crate) mod drill;
 mod incidents;
+pub mod kinds;
 mod links;
 mod node;
 mod problems;
@@ -271,18 +272,29 @@ struct Events {
     list: Vec<report::Event>,
 }
 
-/// Whether a fault existed in the pass before and exists now, and the events for its beginning and its end.
+/// Whether a fault existed in the pass before and exists now, and the texts for its beginning and its end.
 struct Fault {
     was: bool,
     is: bool,
-    /// Kind, alert (empty: there is none) and text.
-    begins: (&'static str, &'static str, String),
-    /// Kind and text.
-    ends: (&'static str, String),
+    kind: kinds::Kind,
+    begins: String,
+    ends: String,
 }
 
 impl Events {
-    fn add(&mut self, kind: &str, is_good: bool, text: String) -> &mut report::Event {
+    fn add(&mut self, kind: kinds::Kind, is_good: bool, text: String) -> &mut report::Event {
+        let event = self.add_named(kind.name, is_good, text);
+        event.alert = kind.alert.into();
+        event
+    }
+
+    fn end(&mut self, kind: kinds::Kind, text: String) -> &mut report::Event {
+        debug_assert!(!kind.end.is_empty(), "{} has no end", kind.name);
+        self.add_named(kind.end, true, text)
+    }
+
+    /// `kind` must come from a row of `kinds.rs` or `faults/`, or the manual lacks it.
+    fn add_named(&mut self, kind: &str, is_good: bool, text: String) -> &mut report::Event {
         self.list.push(report::Event {
             at_ms: self.at.0,
             kind: kind.into(),
@@ -297,16 +309,8 @@ impl Events {
     /// Adds and returns an event if the fault has just begun or ended.
     fn of_fault(&mut self, fault: Fault) -> Option<&mut report::Event> {
         match (fault.was, fault.is) {
-            (false, true) => {
-                let (kind, alert, text) = fault.begins;
-                let event = self.add(kind, false, text);
-                event.alert = alert.into();
-                Some(event)
-            }
-            (true, false) => {
-                let (kind, text) = fault.ends;
-                Some(self.add(kind, true, text))
-            }
+            (false, true) => Some(self.add(fault.kind, false, fault.begins)),
+            (true, false) => Some(self.end(fault.kind, fault.ends)),
             _ => None,
         }
     }
@@ -314,7 +318,7 @@ impl Events {
     fn of_cluster(&mut self, was: &ClusterState, is: &ClusterState) {
         if was.leader != is.leader && !is.leader.is_empty() {
             let text = format!("{} leads (term {})", is.leader, is.term);
-            self.add("leader", true, text).node = is.leader.clone();
+            self.add(kinds::LEADER, true, text).node = is.leader.clone();
         }
         for fault in cluster::ALL {
             let Some(kinds) = &fault.events else { continue };
@@ -323,12 +327,12 @@ impl Events {
                 (None, Some(text)) => {
                     // Nobody can mend logged time, so it must not keep the exit code at 3.
                     let is_remark = *fault == LOG_AHEAD;
-                    let event = self.add(kinds.begins, is_remark, text.clone());
+                    let event = self.add_named(kinds.begins, is_remark, text.clone());
                     event.remark = is_remark;
                     event.alert = fault.alert.into();
                 }
                 (Some(_), None) => {
-                    self.add(kinds.ends, true, kinds.says_at_end.into());
+                    self.add_named(kinds.ends, true, kinds.says_at_end.into());
                 }
                 _ => {}
             }
@@ -339,7 +343,7 @@ impl Events {
     fn of_versions(&mut self, was: &ClusterState, is: &ClusterState) {
         if was.level != is.level {
             let text = format!("the cluster uses feature level {} now", is.level);
-            self.add("level", true, text);
+            self.add(kinds::LEVEL, true, text);
         }
         if let Some(next) = is.next_level
             && was.next_level != is.next_level
@@ -349,23 +353,23 @@ impl Events {
                  finalize-upgrade`, once you will not go back",
                 is.level
             );
-            self.add("level_to_finalize", true, text);
+            self.add(kinds::LEVEL_TO_FINALIZE, true, text);
         }
         if was.authority == is.authority {
             return;
         }
         let (kind, text) = match is.authority {
             CaRotation::InProgress => (
-                "authority_rotates",
+                kinds::AUTHORITY_ROTATES,
                 "the certificate authority is being replaced: `holdfast cluster rotate-ca` follows it",
             ),
             CaRotation::AwaitsFinish => (
-                "authority_may_go",
+                kinds::AUTHORITY_MAY_GO,
                 "every node has a certificate of the new authority: `holdfast cluster rotate-ca --finish` drops the \
                  old one",
             ),
             CaRotation::Idle => (
-                "authority_rotated",
+                kinds::AUTHORITY_ROTATED,
                 "the old certificate authority is no longer trusted",
             ),
         };
@@ -386,7 +390,7 @@ impl Events {
         let left = old.difference(&new).copied().map(NodeChange::Left);
         for change in joined.chain(left) {
             if let Some(text) = dependents.notice(change, &is.published) {
-                self.add("node_addresses", false, text);
+                self.add(kinds::NODE_ADDRESSES, false, text);
             }
         }
     }
@@ -411,14 +415,14 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event
             Some(was) => events.of_node(name, was, is),
             None => {
                 let text = format!("{name} has joined");
-                events.add("node_joined", true, text).node = name.clone();
+                events.add(kinds::NODE_JOINED, true, text).node = name.clone();
             }
         }
     }
     let is_gone = |name: &&String| !after.nodes.contains_key(*name);
     for name in before.nodes.keys().filter(is_gone) {
         let text = format!("{name} has left for good");
-        events.add("node_left", true, text).node = name.clone();
+        events.add(kinds::NODE_LEFT, true, text).node = name.clone();
     }
     events.of_addresses(before, after);
     for (name, is) in &after.domains {
@@ -426,14 +430,14 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event
             Some(was) => events.of_domain(name, was, is),
             None => {
                 let text = format!("{name} was added");
-                events.add("domain_added", true, text).domain = name.clone();
+                events.add(kinds::DOMAIN_ADDED, true, text).domain = name.clone();
             }
         }
     }
     let is_gone = |name: &&String| !after.domains.contains_key(*name);
     for name in before.domains.keys().filter(is_gone) {
         let text = format!("{name} was removed");
-        events.add("domain_removed", true, text).domain = name.clone();
+        events.add(kinds::DOMAIN_REMOVED, true, text).domain = name.clone();
     }
     events.of_cancellations(&before.cancellations, &after.cancellations);
     events.of_missed(&before.missed, &after.missed);

@@ -2,7 +2,7 @@
 
 use holdfast_report_proto as report;
 
-use super::Events;
+use super::{Events, kinds};
 use crate::faults::node::{self, DIVERGED, DRAINED, NodeFault, SILENT};
 
 /// The other faults are known only while the node answers.
@@ -64,12 +64,12 @@ impl Events {
             let Some(kinds) = &fault.events else { continue };
             match (was.text_of(fault), is.text_of(fault)) {
                 (None, Some(text)) => {
-                    self.add(kinds.begins, false, text.clone())
+                    self.add_named(kinds.begins, false, text.clone())
                         .alert
                         .extend(fault.alert);
                 }
                 (Some(_), None) => {
-                    self.add(kinds.ends, true, format!("{name} {}", kinds.says_at_end));
+                    self.add_named(kinds.ends, true, format!("{name} {}", kinds.says_at_end));
                 }
                 _ => {}
             }
@@ -77,11 +77,11 @@ impl Events {
         if is.answers() && was.answers() {
             if !was.is_voter && is.is_voter {
                 let text = format!("{name} is a voter now");
-                self.add("node_voter", true, text);
+                self.add(kinds::NODE_VOTER, true, text);
             }
             if was.version != is.version {
                 let text = format!("{name} runs version {} (was {})", is.version, was.version);
-                self.add("node_version", true, text);
+                self.add(kinds::NODE_VERSION, true, text);
             }
         }
         for event in &mut self.list[first..] {

@@ -1,4 +1,4 @@
-//! The events for the beginning and the end of a domain's problems: their kinds, alerts and texts.
+//! The events for the beginning and the end of a domain's problems: their kinds and texts.
 
 use std::mem::discriminant;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use holdfast_operations::domains::state::backlog::COUNTED_MAX;
 use holdfast_operations::domains::state::{Audience, Kind, Obstacle, Problem};
 use holdfast_operations::watch::{self, Change};
 
-use super::{Events, messages};
+use super::{Events, kinds, messages};
 
 /// A domain's DNS is reported as unchecked only after this time, because every new domain begins unchecked.
 const UNCHECKED_LONG: Duration = Duration::from_secs(3600);
@@ -24,7 +24,7 @@ pub(super) enum Topic {
     Expiring,
     RefusesNodes,
     /// The event has this kind, and the problem's usual text.
-    Other(&'static str),
+    Other(kinds::Kind),
     /// This and the next variant have the time of the mistaken change, so that a second such change is reported too.
     Shortened(Timestamp),
     LostRecipients(Option<Timestamp>),
@@ -44,31 +44,31 @@ impl Topic {
             Kind::OnHold => Self::OnHold,
             Kind::Full { .. } => Self::Full,
             Kind::Refused { .. } => Self::Refused,
-            Kind::Unprotected { .. } => Self::Other("unprotected"),
-            Kind::Unchecked { .. } => Self::Other("zone_unchecked"),
-            Kind::SourceFailed { .. } => Self::Other("source_failed"),
-            Kind::AddressesWait { .. } => Self::Other("addresses_wait"),
-            Kind::FeedFailed { .. } => Self::Other("feed_failed"),
-            Kind::IssuerFailed { .. } => Self::Other("issuer_failed"),
-            Kind::IssuerUnused => Self::Other("issuer_unused"),
-            Kind::Paused { .. } => Self::Other("delivery_paused"),
-            Kind::ServerChange { .. } => Self::Other("server_change"),
-            Kind::QuotaTiny => Self::Other("quota_tiny"),
-            Kind::QuotaSmall { .. } => Self::Other("quota_small"),
-            Kind::QuotaHigh { .. } => Self::Other("quota_high"),
-            Kind::RecipientsUnknown => Self::Other("recipients_unknown"),
-            Kind::Stalled { .. } => Self::Other("delivery_stalled"),
-            Kind::HostWaiting { .. } => Self::Other("mail_of_host_held"),
-            Kind::SentWaiting { .. } => Self::Other("sent_mail_waits"),
-            Kind::TargetGone { .. } => Self::Other("target_gone"),
-            Kind::Expired { .. } => Self::Other("mail_expired"),
-            Kind::NotAccepting(Obstacle::LargeUser) => Self::Other("large_user_stopped"),
+            Kind::Unprotected { .. } => Self::Other(kinds::UNPROTECTED),
+            Kind::Unchecked { .. } => Self::Other(kinds::ZONE_UNCHECKED),
+            Kind::SourceFailed { .. } => Self::Other(kinds::SOURCE_FAILED),
+            Kind::AddressesWait { .. } => Self::Other(kinds::ADDRESSES_WAIT),
+            Kind::FeedFailed { .. } => Self::Other(kinds::FEED_FAILED),
+            Kind::IssuerFailed { .. } => Self::Other(kinds::ISSUER_FAILED),
+            Kind::IssuerUnused => Self::Other(kinds::ISSUER_UNUSED),
+            Kind::Paused { .. } => Self::Other(kinds::DELIVERY_PAUSED),
+            Kind::ServerChange { .. } => Self::Other(kinds::SERVER_CHANGE),
+            Kind::QuotaTiny => Self::Other(kinds::QUOTA_TINY),
+            Kind::QuotaSmall { .. } => Self::Other(kinds::QUOTA_SMALL),
+            Kind::QuotaHigh { .. } => Self::Other(kinds::QUOTA_HIGH),
+            Kind::RecipientsUnknown => Self::Other(kinds::RECIPIENTS_UNKNOWN),
+            Kind::Stalled { .. } => Self::Other(kinds::DELIVERY_STALLED),
+            Kind::HostWaiting { .. } => Self::Other(kinds::MAIL_OF_HOST_HELD),
+            Kind::SentWaiting { .. } => Self::Other(kinds::SENT_MAIL_WAITS),
+            Kind::TargetGone { .. } => Self::Other(kinds::TARGET_GONE),
+            Kind::Expired { .. } => Self::Other(kinds::MAIL_EXPIRED),
+            Kind::NotAccepting(Obstacle::LargeUser) => Self::Other(kinds::LARGE_USER_STOPPED),
             Kind::BoundReached(bound) => Self::Other(match bound {
-                Bound::SentInHour => "sending_limit_near",
-                Bound::SentMail => "sent_mail_full",
-                Bound::FinishedMail => "finished_mail_full",
-                Bound::Bounces(_) => "bounces_wait",
-                Bound::Notices => "notices_limited",
+                Bound::SentInHour => kinds::SENDING_LIMIT_NEAR,
+                Bound::SentMail => kinds::SENT_MAIL_FULL,
+                Bound::FinishedMail => kinds::FINISHED_MAIL_FULL,
+                Bound::Bounces(_) => kinds::BOUNCES_WAIT,
+                Bound::Notices => kinds::NOTICES_LIMITED,
             }),
             // An operator or a billing system has caused these, and needs no event.
             Kind::Unproven(_) | Kind::Cancelled(_) | Kind::Suspended => return None,
@@ -126,10 +126,9 @@ impl Events {
     }
 
     fn began(&mut self, name: &str, topic: Topic, problem: &Problem) {
-        let (kind, alert, text) = match (&problem.kind, topic) {
+        let (kind, text) = match (&problem.kind, topic) {
             (Kind::Down { why, .. }, _) => (
-                "primary_down",
-                "",
+                kinds::PRIMARY_DOWN,
                 format!("the primary of {name} cannot be reached: {why}"),
             ),
             (Kind::Expiring(soon), _) => {
@@ -145,7 +144,7 @@ impl Events {
                     span(soon.first.since(self.at)),
                     soon.age.as_secs().div_ceil(86_400) + 5
                 );
-                ("mail_expires", "HoldfastMailGivenBackSoon", text)
+                (kinds::MAIL_EXPIRES, text)
             }
             (Kind::RefusesNodes { demand, reply }, _) => {
                 let meaning = demand.meaning();
@@ -153,7 +152,7 @@ impl Events {
                 let text = format!(
                     "mail of {name} waits: the primary {meaning}. To have it delivered, {fix}. Its answer: {reply}"
                 );
-                ("primary_demands", "HoldfastPrimaryRefuses", text)
+                (kinds::PRIMARY_DEMANDS, text)
             }
             (
                 Kind::Shortened {
@@ -183,7 +182,7 @@ impl Events {
                     messages(mail.messages),
                     grace.hold.map_or_else(|| "never".to_owned(), span)
                 );
-                ("lifetime_shortened", "HoldfastLifetimeShortened", text)
+                (kinds::LIFETIME_SHORTENED, text)
             }
             (Kind::LostRecipients { names }, _) => {
                 let text = format!(
@@ -191,43 +190,35 @@ impl Events {
                      still accepted: `holdfast domain recipients {name} --lost`. If that is a mistake, load the whole \
                      list again. If not: `holdfast domain recipients {name} --confirm-removal`"
                 );
-                ("recipients_lost", "HoldfastRecipientsLost", text)
+                (kinds::RECIPIENTS_LOST, text)
             }
             (Kind::OnHold, _) => {
                 let text = format!(
                     "mail of {name} is on hold, and is not delivered until a person releases it: `holdfast mail list \
                      --domain {name} --on-hold`"
                 );
-                ("mail_on_hold", "", text)
+                (kinds::MAIL_ON_HOLD, text)
             }
             (Kind::Full { .. }, _) => (
-                "quota_full",
-                "",
+                kinds::QUOTA_FULL,
                 format!("{name} accepts no more mail: its quota is full"),
             ),
             (Kind::Refused { .. }, _) => {
                 let text = format!(
                     "the primary of {name} refuses mail, which is kept: `holdfast mail list --domain {name} --refused`"
                 );
-                ("mail_refused", "HoldfastPrimaryRefuses", text)
+                (kinds::MAIL_REFUSED, text)
             }
             (other, topic) => {
                 let (Topic::Other(kind), Ok(domain)) = (topic, Domain::from_stored(name)) else {
                     return;
-                };
-                let alert = match other {
-                    Kind::Unprotected {
-                        was_protected: true,
-                        ..
-                    } => "HoldfastDomainsUnprotected",
-                    _ => "",
                 };
                 let text = format!(
                     "{name}: {} {}",
                     other.what(self.at),
                     other.fix(&domain, Audience::Operator)
                 );
-                (kind, alert, text)
+                (kind, text)
             }
         };
         let since = problem
@@ -236,45 +227,57 @@ impl Events {
         let at = since.unwrap_or(self.at);
         let event = self.add(kind, false, text);
         event.at_ms = at.0;
-        event.alert = alert.into();
+        if let Kind::Unprotected {
+            was_protected: false,
+            ..
+        } = problem.kind
+        {
+            event.alert.clear();
+        }
     }
 
     fn ended(&mut self, name: &str, topic: Topic) {
         let (kind, text) = match topic {
             Topic::Down => (
-                "primary_up",
+                kinds::PRIMARY_DOWN,
                 format!("the primary of {name} can be reached again"),
             ),
             // The events of the queue tell what has become of the mail.
             Topic::Expiring => return,
             Topic::RefusesNodes => (
-                "primary_demands_no_more",
+                kinds::PRIMARY_DEMANDS,
                 format!("the primary of {name} demands nothing of this cluster any more"),
             ),
             Topic::Other(kind) => (
-                &*format!("{kind}_no_more"),
-                format!("{name}: the problem \"{}\" is over", kind.replace('_', " ")),
+                kind,
+                format!(
+                    "{name}: the problem \"{}\" is over",
+                    kind.name.replace('_', " ")
+                ),
             ),
             Topic::Shortened(_) => (
-                "lifetime_grace_over",
+                kinds::LIFETIME_SHORTENED,
                 format!("no mail of {name} is in the grace of a shorter queue lifetime any more"),
             ),
             Topic::LostRecipients(_) => (
-                "recipients_lost_no_more",
+                kinds::RECIPIENTS_LOST,
                 format!(
                     "the lost recipients of {name} are back on its list, or their removal is confirmed"
                 ),
             ),
             Topic::OnHold => (
-                "mail_on_hold_no_more",
+                kinds::MAIL_ON_HOLD,
                 format!("no mail of {name} is on hold any more"),
             ),
-            Topic::Full => ("quota_free", format!("{name} is below its quota again")),
+            Topic::Full => (
+                kinds::QUOTA_FULL,
+                format!("{name} is below its quota again"),
+            ),
             Topic::Refused => (
-                "mail_refused_no_more",
+                kinds::MAIL_REFUSED,
                 format!("no refused mail of {name} is kept any more"),
             ),
         };
-        self.add(kind, true, text);
+        self.end(kind, text);
     }
 }

@@ -3,7 +3,7 @@
 
 use holdfast_ledger::members::readiness::Remark;
 
-use super::Events;
+use super::{Events, kinds};
 
 impl Events {
     pub(super) fn of_remarks(&mut self, was: &[Remark], is: &[Remark]) {
@@ -13,15 +13,14 @@ impl Events {
                 .any(|it| (&it.subject, &it.of, &it.fix) == (&one.subject, &one.of, &one.fix))
         };
         for Remark { subject, found, .. } in was.iter().filter(|it| lacks(is, it)) {
-            self.add(
-                "not_ready_no_more",
-                true,
+            self.end(
+                kinds::NOT_READY,
                 format!("{subject}: no longer found: {found}"),
             );
         }
         for new in is.iter().filter(|it| lacks(was, it)) {
             let text = format!("{}: {}. To do: {}", new.subject, new.found, new.fix);
-            let event = self.add("not_ready", true, text);
+            let event = self.add(kinds::NOT_READY, true, text);
             event.at_ms = new.at_ms;
             event.remark = true;
         }

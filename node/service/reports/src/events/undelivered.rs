@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Events, Fault, messages};
+use super::{Events, Fault, kinds, messages};
 
 /// Numbers of messages by domain.
 pub(super) type ByDomain = BTreeMap<String, u64>;
@@ -62,20 +62,14 @@ impl Events {
             let fault = Fault {
                 was: was >= is,
                 is: is > 0,
-                begins: (
-                    "mail_missed",
-                    "HoldfastMailMissed",
-                    format!(
-                        "{} of {name} expired, and no sender was notified: `holdfast mail list --domain {name} \
-                         --missed`, then `mail redeliver` or `mail dismiss`",
-                        messages(is)
-                    ),
+                kind: kinds::MAIL_MISSED,
+                begins: format!(
+                    "{} of {name} expired, and no sender was notified: `holdfast mail list --domain {name} \
+                     --missed`, then `mail redeliver` or `mail dismiss`",
+                    messages(is)
                 ),
-                ends: (
-                    "mail_missed_no_more",
-                    format!(
-                        "no mail of {name} that expired without a notification waits for a person any more"
-                    ),
+                ends: format!(
+                    "no mail of {name} that expired without a notification waits for a person any more"
                 ),
             };
             if let Some(event) = self.of_fault(fault) {

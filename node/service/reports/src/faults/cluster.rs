@@ -15,6 +15,8 @@ const LOG_AHEAD_MS_MAX: u64 = 60_000;
 pub struct ClusterFault {
     pub applies: fn(&StatusReply) -> bool,
     pub gravity: Gravity,
+    /// For the manual.
+    pub meaning: &'static str,
     pub text: fn(&StatusReply) -> String,
     /// The name of the alert, and of its runbook.
     pub alert: &'static str,
@@ -23,7 +25,7 @@ pub struct ClusterFault {
 }
 
 /// A cause comes before its consequences, and warnings come last.
-pub(crate) static ALL: [&ClusterFault; 6] = [
+pub static ALL: [&ClusterFault; 6] = [
     &NO_QUORUM,
     &STALLED,
     &NO_ROOM,
@@ -50,6 +52,7 @@ impl PartialEq for ClusterFault {
 pub static NO_QUORUM: ClusterFault = ClusterFault {
     applies: |status| !status.quorum,
     gravity: Gravity::Down,
+    meaning: "The cluster has no quorum, and accepts no mail.",
     text: |_| "no quorum: no mail is accepted, nothing acknowledged is lost".into(),
     alert: "HoldfastNoQuorum",
     events: Some(EventKinds {
@@ -62,6 +65,7 @@ pub static NO_QUORUM: ClusterFault = ClusterFault {
 pub static STALLED: ClusterFault = ClusterFault {
     applies: |status| status.stalled,
     gravity: Gravity::Down,
+    meaning: "The cluster has a leader, but commits nothing. It accepts and delivers no mail.",
     text: |_| {
         "there is a leader, but entries do not commit: no mail is accepted or delivered".into()
     },
@@ -76,6 +80,7 @@ pub static STALLED: ClusterFault = ClusterFault {
 pub static NO_ROOM: ClusterFault = ClusterFault {
     applies: |status| status.no_room,
     gravity: Gravity::Down,
+    meaning: "Too many disks are nearly full.",
     text: |_| "too many disks are nearly full: no mail is accepted".into(),
     alert: "HoldfastDiskFull",
     events: None,
@@ -84,6 +89,7 @@ pub static NO_ROOM: ClusterFault = ClusterFault {
 pub static NO_NODE_ACCEPTS: ClusterFault = ClusterFault {
     applies: |status| !status.nodes.iter().any(node::takes_mail),
     gravity: Gravity::Down,
+    meaning: "Each node is drained or has a fault.",
     text: |_| "each node is drained or has a fault: no mail is accepted".into(),
     alert: "HoldfastNotAccepting",
     events: None,
@@ -93,6 +99,7 @@ pub static NO_NODE_ACCEPTS: ClusterFault = ClusterFault {
 pub static NO_SPARE: ClusterFault = ClusterFault {
     applies: |status| Tolerance::judge(&status.nodes, None).nodes == 0,
     gravity: Gravity::Warning,
+    meaning: "The cluster has no spare node: one more failure stops it.",
     text: |status| {
         let says = Tolerance::judge(&status.nodes, None).says(has_unfit_member(&status.nodes));
         format!("the cluster {says}")
@@ -108,6 +115,7 @@ pub static NO_SPARE: ClusterFault = ClusterFault {
 pub static LOG_AHEAD: ClusterFault = ClusterFault {
     applies: |status| status.log_ahead_ms > LOG_AHEAD_MS_MAX,
     gravity: Gravity::Warning,
+    meaning: "The cluster's own time is ahead of the nodes' clocks. This is a remark.",
     text: |status| {
         format!(
             "logged time is {} ahead of the clocks, and runs at half speed until they have caught up",

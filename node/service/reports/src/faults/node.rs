@@ -25,7 +25,7 @@ pub struct NodeFault {
 }
 
 /// A cause comes before its consequences, and warnings come last.
-pub(crate) static ALL: [&NodeFault; 17] = [
+pub static ALL: [&NodeFault; 17] = [
     &DIVERGED,
     &SILENT,
     &DISK_FULL,

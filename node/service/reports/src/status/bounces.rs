@@ -4,7 +4,9 @@ use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Timestamp;
 use holdfast_report_proto::Incident;
 
-pub const KIND: &str = "bounces_refused";
+use crate::events::kinds::BOUNCES_REFUSED;
+
+pub const KIND: &str = BOUNCES_REFUSED.name;
 
 const NAMED_MAX: usize = 3;
 
@@ -17,7 +19,7 @@ pub(super) fn refused(view: &dyn KvRead, now: Timestamp) -> Result<Option<Incide
     }));
     Ok((!refusals.is_empty()).then(|| Incident {
         kind: KIND.into(),
-        alert: "HoldfastBouncesRefused".into(),
+        alert: BOUNCES_REFUSED.alert.into(),
         node: String::new(),
         text: format!(
             "{} receivers refuse bounces from all nodes, such as {}. Their senders do not learn that mail was not \

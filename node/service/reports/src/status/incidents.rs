@@ -4,21 +4,23 @@ use holdfast_cluster::NodeReport;
 use holdfast_cluster_proto::{Incident, IncidentKind};
 use holdfast_report_proto as report;
 
+use crate::events::kinds;
+
 pub(crate) fn collect(reports: &[NodeReport]) -> Vec<report::Incident> {
     let describe = |incident: Incident| {
-        let (kind, alert) = match incident.kind() {
-            IncidentKind::NodeSetBack => ("node_set_back", ""),
-            IncidentKind::NodeCloned => ("node_cloned", "HoldfastStrayNode"),
-            IncidentKind::FormerNode => ("former_node", "HoldfastStrayNode"),
-            IncidentKind::StateDiffers => ("state_differs", "HoldfastStatesDiffer"),
-            IncidentKind::DiskEvicts => ("disk_evicts", ""),
+        let kind = match incident.kind() {
+            IncidentKind::NodeSetBack => kinds::NODE_SET_BACK,
+            IncidentKind::NodeCloned => kinds::NODE_CLONED,
+            IncidentKind::FormerNode => kinds::FORMER_NODE,
+            IncidentKind::StateDiffers => kinds::STATE_DIFFERS,
+            IncidentKind::DiskEvicts => kinds::DISK_EVICTS,
             // A newer node has reported a kind that this version does not know.
-            IncidentKind::Unknown => ("incident", ""),
+            IncidentKind::Unknown => kinds::INCIDENT,
         };
         let about = reports.iter().find(|it| it.member.id.0 == incident.node);
         report::Incident {
-            kind: kind.into(),
-            alert: alert.into(),
+            kind: kind.name.into(),
+            alert: kind.alert.into(),
             node: about.map(|it| it.member.name.clone()).unwrap_or_default(),
             text: incident.text,
         }

@@ -77,7 +77,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "hold",
         value: "TIME",
         help: "The queue lifetime: how long mail is queued before it expires: 5d, 30d, …; `quota`: without end. A \
-               shorter one applies to queued mail after a day of grace [unless set: 5d]",
+               shorter one applies to queued mail only after a day [unless set: 5d]",
         key: "hold_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.hold_ms,
@@ -90,7 +90,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "keep-finished",
         value: "TIME",
-        help: "How long mail that ends undelivered is kept for `mail redeliver`, outside quota and bill: up to 365d; \
+        help: "How long mail that ends undelivered is kept for `mail redeliver`, outside the quota: up to 365d; \
                `none` [unless set: 7d]",
         key: "keep_finished_seconds",
         kind: Kind::Time(Time {
@@ -126,7 +126,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "delay-notice",
         value: "TIME",
-        help: "After how long a sender gets a notice that the mail is late: 4h, …; `never` [unless set: never]",
+        help: "After how long a sender is told that the mail is late: 4h, …; `never` [unless set: never]",
         key: "delay_notice_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.delay_ms,
@@ -153,14 +153,14 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "quota",
         value: "BYTES",
-        help: "Most mail that is queued at once: 500MB, 10GB, …; `none`: no limit [unless set: none]",
+        help: "The size limit of the domain's queue: 500MB, 10GB, …; `none`: no limit [unless set: none]",
         key: "quota_bytes",
         kind: Kind::Size(|policy| &mut policy.quota_bytes),
     },
     Setting {
         name: "quota-messages",
         value: "N",
-        help: "Most messages that are queued at once; `none`: no limit [unless set: none]",
+        help: "How many messages may be queued at once; `none`: no limit [unless set: none]",
         key: "quota_messages",
         kind: Kind::Count(|policy| &mut policy.quota_messages),
     },
@@ -345,7 +345,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "send-recipients",
         value: "N",
-        help: "Most recipients outside its own domains that an account may send to in an hour, with its colleagues \
+        help: "How many recipients outside its own domains an account may send to in an hour, with its colleagues \
                and inboxes, unless it has a limit of its own; `none`: no limit [unless set: 1000]",
         key: "send_recipients",
         kind: Kind::Count(|policy| &mut policy.send_recipients),
@@ -353,7 +353,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "connections",
         value: "N",
-        help: "Most connections that deliver queued mail at a time, for a small server or a slow line; `none`: as \
+        help: "How many connections may deliver queued mail at a time, for a small server or a slow line; `none`: as \
                many as the node allows [unless set: none]",
         key: "connections",
         kind: Kind::Count(|policy| &mut policy.connections),
