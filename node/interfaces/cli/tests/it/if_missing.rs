@@ -117,6 +117,30 @@ fn a_second_run_succeeds_and_changes_nothing() {
     says(&run(&node, "snapshot restore DIR/backup"), 5, "has data");
 }
 
+/// If the node failed between two entries, the second run would find the domain, and leave it without its settings.
+#[test]
+fn a_domain_gets_its_settings_and_its_plan_in_the_entry_that_adds_it() {
+    let dns = format!("[dns]\nservers = \"{}\"\n", no_names());
+    let node = Alone::begin("one-entry", &dns);
+    for line in ["cluster init", "plan add basic --price 5~EUR"] {
+        assert!(run(&node, line).status.success(), "{line}");
+    }
+    let applied = || {
+        let status = run(&node, "cluster status").stdout;
+        let status: serde_json::Value = serde_json::from_slice(&status).expect("JSON");
+        status["nodes"][0]["applied"].as_u64().expect("an index")
+    };
+    // The node's own checks add entries now and then.
+    let mut entries = (0..50).map(|number| {
+        let before = applied();
+        let settings = "--primary 127.0.0.1:9 --probe 10m --plan basic";
+        let added = run(&node, &format!("domain add d{number}.example {settings}"));
+        says(&added, 0, "basic");
+        applied() - before
+    });
+    assert!(entries.any(|entries| entries == 1));
+}
+
 /// A `~` is a space within an argument.
 fn run(node: &Alone, line: &str) -> Output {
     let dir = node.folder().to_str().expect("a path");

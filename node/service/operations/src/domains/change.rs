@@ -92,14 +92,15 @@ pub fn set<'a>(
         } else {
             primary
         };
-        let others = [set_policy(cluster, &domain, change.policy)?, subscribe].map(Vec::from_iter);
+        let mut commands = planned.commands;
+        commands.extend(set_policy(cluster, &domain, change.policy)?);
+        commands.extend(subscribe);
         if change.must_be_new && !change.dry_run {
             super::contract::retired::purge_before_reuse(cluster, person, &domain).await?;
         }
-        let entries = [planned.commands].into_iter().chain(others);
         let change = SettingsChange {
             scope: Scope::Domain(domain),
-            entries: entries.filter(|commands| !commands.is_empty()).collect(),
+            commands,
             expire_now: change.expire_now,
             dry_run: change.dry_run,
         };

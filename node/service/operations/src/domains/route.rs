@@ -78,12 +78,12 @@ pub async fn set(
 }
 
 /// Waits for the newest state. A command replaces the whole route, so one that is made from a stale state would bring
-/// back the login of a former server.
+/// back the login of a former server. And the settings of a new domain would change one that exists already.
 async fn catch_up(cluster: &Cluster) -> Result<(), Error> {
     let until = Instant::now() + CATCH_UP_TIME_MAX;
     while !cluster.read_barrier().await {
         if Instant::now() >= until {
-            let why = "this node cannot make sure that it knows the newest route";
+            let why = "this node cannot make sure that it knows the newest settings";
             return Err(Error::unavailable(why).with(Fix::TryAgain));
         }
         sleep(CATCH_UP_POLL).await;
@@ -114,7 +114,7 @@ impl Plan<'_> {
         let by_mx = self.primary.as_ref().map(|(_, by_mx)| *by_mx);
         let was_by_mx = query::route(&cluster.view(), self.domain)?.by_mx;
         let names_route = !self.route.is_empty() || by_mx.is_some_and(|it| it != was_by_mx);
-        if !dry_run && names_route {
+        if !dry_run && (names_route || self.must_be_new) {
             catch_up(cluster).await?;
         } else if !dry_run && self.primary.is_some() {
             cluster.read_barrier().await;

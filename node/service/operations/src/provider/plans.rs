@@ -54,7 +54,7 @@ pub fn set<'a>(
         });
         let change = SettingsChange {
             scope: Scope::Plan(name),
-            entries: command.into_iter().map(|it| vec![it]).collect(),
+            commands: Vec::from_iter(command),
             expire_now: wanted.expire_now,
             dry_run: wanted.dry_run,
         };
