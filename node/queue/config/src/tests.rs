@@ -462,7 +462,8 @@ fn every_setting_has_an_example_that_is_good() {
 
 /// The page with a table row for each setting: its key, its default, and what it does.
 fn manual() -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../ops/manual/reference/settings.md");
+    let page =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../ops/manual/reference/settings.md");
     std::fs::read_to_string(page).unwrap()
 }
 

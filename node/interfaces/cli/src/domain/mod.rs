@@ -237,7 +237,7 @@ const APPLY: &str = r#"Examples:
   holdfast domain apply domains.csv --json
   holdfast domain apply /etc/secondarymx --primary mx   # one domain a line
 
-A file in TOML. The manual's page many-domains.md has all keys, and the form as a table (CSV):
+A file in TOML. The manual's page domain-files.md has all keys, and the form as a table (CSV):
   [[domain]]
   name = "example.org"
   primary = "mail.example.org:25"

@@ -11,7 +11,7 @@ use crate::output;
 
 /// The help of `--expire-now`.
 pub(crate) const EXPIRE_NOW: &str = "A shorter --lifetime applies to queued mail now, without its day of grace; also \
-                                     by itself, while a grace is running";
+                                     without --lifetime, to end that day early";
 
 /// The answer to `--expire-now` where it ends nothing.
 pub(crate) const NO_GRACE: &str = "No queued mail has a grace.";

@@ -129,8 +129,7 @@ mod tests {
 
     #[test]
     fn marks_become_elements_and_all_else_stays_text() {
-        let text =
-            "**Only** `a <b>`, [full](HoldfastDiskFull.md), [why](../manual/guides/spam.md#x), 2 * [3]";
+        let text = "**Only** `a <b>`, [full](HoldfastDiskFull.md), [why](../manual/guides/spam.md#x), 2 * [3]";
         assert_eq!(
             Prose::read(text).to_string(),
             "<strong>Only</strong> <code>a &#60;b&#62;</code>, <a href=\"/runbooks/HoldfastDiskFull\">full</a>, \

@@ -17,7 +17,8 @@ pub(crate) const COMMIT_MESSAGES_MAX: usize = 64;
 /// is cut off. A record takes less than this even between continents.
 const RECORD_TIME: Duration = Duration::from_secs(1);
 
-/// The most unrecorded messages of a domain whose primary gets so many connections. `ops/manual/guides/mail.md` promises it.
+/// The most unrecorded messages of a domain whose primary gets so many connections.
+/// `ops/manual/explanations/delivering-node.md` promises it.
 pub(crate) const fn messages_max(connections: usize) -> usize {
     connections.saturating_add(COMMIT_MESSAGES_MAX)
 }

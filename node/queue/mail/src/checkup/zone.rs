@@ -145,19 +145,19 @@ impl Zone<'_> {
             line(record.to_string());
         }
         line(
-            "; SPF (RFC 7208): nodes send in its name only what you hand in to be sent; if you do:"
+            "; SPF: needed only if the domain also sends its own mail through these hosts:"
                 .to_owned(),
         );
         line(format!(";   {}", self.spf_advice()));
-        line("; its own server must know the nodes, or it refuses their mail, slows it down or takes it for spam: the".to_owned());
+        line("; its own server must trust these hosts, or it refuses their mail, slows it down or takes it for spam: the".to_owned());
         let command = names_commands.then_some("in `domain setup` and ");
         let command = command.unwrap_or_default();
         line(format!("; steps are {command}in the portal"));
-        line("; MTA-STS: if you publish a policy, name them in it:".to_owned());
+        line("; MTA-STS: if you publish a policy, add these lines:".to_owned());
         for name in self.ours {
             line(format!(";   mx: {name}"));
         }
-        line("; TLSA: none is needed in this zone; those of these nodes are in theirs".to_owned());
+        line("; TLSA: this zone needs no record for these hosts".to_owned());
         text
     }
 
@@ -214,7 +214,7 @@ impl Zone<'_> {
                 "; mail for {domain}: to these, and on to its own server while the customer is signed in"
             )],
             Leaves::Delivered => vec![format!(
-                "; mail for {domain}: first to its own server, and to these while it is away"
+                "; mail for {domain}: first to its own server, and to these hosts while that is down"
             )],
         };
         let note = match self.primary {

@@ -180,7 +180,7 @@ impl Events {
                      {name} --expire-now`",
                     span(*lifetime),
                     messages(mail.messages),
-                    grace.hold.map_or_else(|| "never".to_owned(), span)
+                    grace.hold.map_or_else(|| "quota".to_owned(), span)
                 );
                 (kinds::LIFETIME_SHORTENED, text)
             }
