@@ -48,7 +48,8 @@ fn type_in(etc: &Path, line: &str) {
 
 /// Types the first block of commands in the manual's section about the queue.
 fn hand_over(etc: &Path, node: SocketAddr) {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/manual/guides/moving-from-postfix.md");
+    let page =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/manual/guides/moving-from-postfix.md");
     let page = fs::read_to_string(page).expect("the page");
     let (_, section) = page
         .split_once("Hand over the deferred queue")

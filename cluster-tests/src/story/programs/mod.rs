@@ -1,10 +1,11 @@
-//! Other people's servers, most of them as Debian ships them.
+//! Holdfast's package, and other people's servers, most of them as Debian ships them.
 
 pub(crate) mod debian;
 pub(crate) mod directory;
 pub(crate) mod exim;
 pub(crate) mod haproxy;
 pub(crate) mod issuers;
+pub mod package;
 pub(crate) mod pebble;
 pub(crate) mod postfix;
 pub(crate) mod prometheus;

@@ -11,7 +11,7 @@ use holdfast_cluster_tests::harness::{Network, Server, have_address, in_its_own_
 use holdfast_cluster_tests::story::{Pebble, Zone, cache, curl, need_programs};
 use serde_json::{Value, json};
 
-use super::package;
+use holdfast_cluster_tests::story::package;
 
 /// The names in the inventory: for other nodes, and for MX records.
 const NAMES: [[&str; 2]; 3] = [["fra1", "mx1"], ["nyc1", "mx2"], ["sin1", "mx3"]];

@@ -11,15 +11,15 @@ use holdfast_cluster_tests::harness::{
 };
 use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
-use super::package;
+use holdfast_cluster_tests::story::package;
 
-/// The headings of the page, and the machines that each names.
+/// The endings of the page's headings, and the machines that each names.
 const PLACES: [(&str, &[usize]); 5] = [
-    ("On each machine", &[0, 1, 2]),
-    ("On the first machine", &[0]),
-    ("On the second machine", &[1]),
-    ("On the third machine", &[2]),
-    ("On any machine", &[ANY]),
+    ("on each machine", &[0, 1, 2]),
+    ("on the first machine", &[0]),
+    ("on the second machine", &[1]),
+    ("on the third machine", &[2]),
+    ("on any machine", &[ANY]),
 ];
 pub(super) const ANY: usize = 2;
 
@@ -152,7 +152,9 @@ pub(super) fn lines(page: &str, section: &str) -> Vec<(&'static [usize], String)
     let mut lines = Vec::new();
     for line in section.lines() {
         if let Some(heading) = line.strip_prefix("### ") {
-            let place = PLACES.into_iter().find(|(place, _)| *place == heading);
+            let place = PLACES
+                .into_iter()
+                .find(|(place, _)| heading.to_lowercase().ends_with(place));
             (_, machines) = place.unwrap_or_else(|| panic!("{heading}: which machines?"));
         } else if let Some(line) = line.strip_prefix("    ") {
             assert!(!machines.is_empty(), "{line}: on which machine?");

@@ -5,6 +5,6 @@ mod erasure;
 mod going_live;
 mod install_page;
 mod one_node;
-pub(crate) mod package;
+mod package;
 mod stored_data;
 pub(crate) mod upgrade;

@@ -4,7 +4,7 @@ use holdfast_cluster_tests::harness::{Network, Server, in_its_own_world};
 use holdfast_cluster_tests::story::send;
 
 use super::install_page::{Internet, enter, lines_to_paste, wait_until_it_says};
-use super::package::{self, FILE};
+use holdfast_cluster_tests::story::package::{self, FILE};
 
 const SETUP: &str = "holdfast setup mx1.holdfast.example --region eu";
 

@@ -4,7 +4,7 @@ use holdfast_cluster_tests::harness::wait_without_failing;
 use serde_json::Value;
 
 use super::world::World;
-use crate::release::package;
+use holdfast_cluster_tests::story::package;
 
 struct Fault {
     subject: &'static str,

@@ -13,7 +13,7 @@ use holdfast_cluster_tests::harness::{in_its_own_world, wait_for, wait_while_mov
 use holdfast_cluster_tests::story::{Hook, Prometheus, curl, send};
 
 use super::install_page::{self, enter, wait_for_a_spare, wait_until_it_says};
-use super::package;
+use holdfast_cluster_tests::story::package;
 use world::{ONCALL, RECEIVER, World};
 
 const PORTAL: &str = "https://portal.holdfast.example";

@@ -9,7 +9,7 @@ use holdfast_cluster_tests::story::{Delivered, Pebble, Postfix, SignedZone, need
 use tempfile::NamedTempFile;
 
 use crate::release::install_page::ANY;
-use crate::release::package;
+use holdfast_cluster_tests::story::package;
 
 /// The mailbox at the receiver.
 pub(super) const ONCALL: &str = "oncall@example.net";
