@@ -64,8 +64,13 @@ impl Service {
             }
             return Ok(running);
         }
-        let started = systemctl("enable")
-            .and_then(|()| systemctl(if is_waiting { "restart" } else { "start" }));
+        // `restart` would fail: systemd does not open a socket while its service runs.
+        let verbs: &[&str] = if is_waiting {
+            &["enable", "stop", "start"]
+        } else {
+            &["enable", "start"]
+        };
+        let started = verbs.iter().copied().try_for_each(systemctl);
         started.map_err(|why| {
             Failure::new("the node was not started", why).fix(
                 "`holdfast doctor` names usual causes, such as another mail server on port 25, and `journalctl -u \
