@@ -61,7 +61,7 @@ pub(crate) struct DrillRun {
     /// What fails [default: leader-loss; with fewer than three nodes, primary-outage]
     #[arg(long, value_enum)]
     pub(crate) kind: Option<DrillKind>,
-    /// The region that fails (region-loss, partition) [default: the smallest, not this node's]
+    /// The region that fails (region-loss, partition) [default: the largest that the cluster can lose]
     #[arg(long)]
     pub(crate) region: Option<String>,
     /// The node that fails (node-loss, disk-full, node-blocked): name or id [default: the cluster chooses]

@@ -13,7 +13,7 @@ use holdfast_net::dns::Resolver;
 use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -250,10 +250,16 @@ impl Coordinator {
         let _renewing = AbortOnDropHandle::new(spawn(renewing));
         self.timeline.injected = Some(self.elapsed());
         self.note_event(self.failure_text(&lost));
-        let mut silences = vec![0_u32; stay.len()];
-        let mut ask_at = Instant::now() + ASK_EVERY;
+        // A question waits seconds for the node that is cut off. In this loop, it would falsify the report's times.
+        let mut silent = AbortOnDropHandle::new(spawn(first_silent(self.cluster.clone(), stay)));
         while injected.elapsed() < lasts {
-            sleep(POLL_EVERY).await;
+            if let Ok(found) = timeout(POLL_EVERY, &mut silent).await {
+                self.timeline.stopped = Some(match found {
+                    Ok(name) => format!("{name} does not answer, and this is a real failure"),
+                    Err(error) => format!("the nodes cannot be watched: {error}"),
+                });
+                return;
+            }
             self.note_failover(&failing, holder_is_lost);
             if let Some(node) = self.blocked_node() {
                 self.follow_refusal(node).await;
@@ -263,19 +269,6 @@ impl Coordinator {
             {
                 self.timeline.stopped = Some("an operator stopped it".to_owned());
                 return;
-            }
-            if Instant::now() < ask_at {
-                continue;
-            }
-            ask_at = Instant::now() + ASK_EVERY;
-            let silent = self.silent(&stay).await;
-            for ((count, is_silent), (_, name)) in silences.iter_mut().zip(silent).zip(&stay) {
-                *count = if is_silent { *count + 1 } else { 0 };
-                if *count == SILENCES_MAX {
-                    let why = format!("{name} does not answer, and this is a real failure");
-                    self.timeline.stopped = Some(why);
-                    return;
-                }
             }
         }
     }
@@ -342,17 +335,6 @@ impl Coordinator {
     fn note_takeover(&mut self, node: NodeId) {
         self.timeline.taken_over = Some(self.elapsed());
         self.note_event(format!("{} delivers canaries", self.name(node)));
-    }
-
-    async fn silent(&self, nodes: &[(NodeId, String)]) -> Vec<bool> {
-        let reports = timeout(ASK_EVERY * 3, self.cluster.reports()).await;
-        let reports = reports.unwrap_or_default();
-        let answers = |node: &NodeId| {
-            reports
-                .iter()
-                .any(|report| report.member.id == *node && report.status.is_ok())
-        };
-        nodes.iter().map(|(node, _)| !answers(node)).collect()
     }
 
     async fn heal(&mut self) {
@@ -472,6 +454,26 @@ impl Coordinator {
                 tracing::warn!(drill = %id, "cannot store an event of the drill: {error}");
             }
         });
+    }
+}
+
+/// Returns the name of the first of these nodes that stops answering.
+async fn first_silent(cluster: Cluster, nodes: Vec<(NodeId, String)>) -> String {
+    let mut silences = vec![0_u32; nodes.len()];
+    let mut ask_at = Instant::now() + ASK_EVERY;
+    loop {
+        sleep_until(ask_at).await;
+        ask_at = Instant::now() + ASK_EVERY;
+        let reports = timeout(ASK_EVERY * 3, cluster.reports()).await;
+        let reports = reports.unwrap_or_default();
+        for (count, (node, name)) in silences.iter_mut().zip(&nodes) {
+            let report = reports.iter().find(|report| report.member.id == *node);
+            let answers = report.is_some_and(|report| report.status.is_ok());
+            *count = if answers { 0 } else { *count + 1 };
+            if *count == SILENCES_MAX {
+                return name.clone();
+            }
+        }
     }
 }
 
