@@ -192,7 +192,7 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
             let silent = down.iter().map(|name| format!("{name} does not answer"));
             Vec::from_iter(links.into_iter().chain(silent)).join("; ")
         } else if down.is_empty() {
-            "Not answering: none; a leader is being elected".to_owned()
+            "All nodes answer: this one has just started, or a leader is being elected. Ask again in some seconds".to_owned()
         } else {
             format!("Not answering: {}", down.join(", "))
         };
