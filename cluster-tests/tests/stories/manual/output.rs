@@ -1,6 +1,6 @@
 //! Compares the output that a page shows with what the program has printed.
 //!
-//! The words must be the same. White space does not count, and figures, their units and the roles of nodes may differ.
+//! The words must be the same. White space does not count, and figures, units, plurals and the roles of nodes may differ.
 //! The word `…` stands for any number of words, and a word that ends in `…` for one word.
 
 /// What may follow a figure, and change with it.
@@ -52,26 +52,22 @@ fn id((shown, printed): (&Word<'_>, &Word<'_>)) -> Option<(String, String)> {
 }
 
 fn words(text: &str) -> Vec<Word<'_>> {
-    let mut is_counted = false;
     Vec::from_iter(text.split_whitespace().map(|text| {
-        let shape = shape(text, is_counted);
-        is_counted = shape.ends_with('#');
+        let shape = shape(text);
         Word { text, shape }
     }))
 }
 
-/// `is_counted`: the word follows a figure.
-fn shape(word: &str, is_counted: bool) -> String {
+fn shape(word: &str) -> String {
     let is_sign = |c: char| !c.is_alphanumeric();
     let mut shape = String::new();
     for piece in word.split_inclusive(is_sign) {
         let letters = piece.trim_end_matches(is_sign);
         shape += match letters {
             _ if is_figure(letters) => "#",
-            _ if is_counted && UNITS.contains(&letters) => "unit",
+            _ if UNITS.contains(&letters) => "unit",
             "voter" => "leader",
-            _ if is_counted => letters.trim_end_matches('s'),
-            _ => letters,
+            _ => letters.trim_end_matches('s'),
         };
         shape += &piece[letters.len()..];
     }
@@ -91,6 +87,7 @@ fn figures_and_white_space_may_differ_but_no_word() {
         ("1 message, 900 B.", "2 messages, 1.8 kB.", true),
         ("a … d …", "a b c d", true),
         ("… b", "b a b", true),
+        ("… canaries 5", "after 0.1s canaries 7", true),
         ("Healthy.", "Degraded.", false),
         ("3 queued", "3 bounced", false),
         ("a b", "a b c", false),
