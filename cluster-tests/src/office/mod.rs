@@ -243,11 +243,11 @@ impl Office {
     /// A last round may wait for greylisting, or for a node that is away. So if nothing ends, a node's turn passes.
     ///
     /// # Panics
-    /// Mail stays beyond its lifetime and a turn for each node.
+    /// Mail stays beyond its lifetime and two turns for each node: a round of deferrals begins anew at a refusal.
     pub fn wait_for_expiry(&mut self) {
         const TURN: Duration = Duration::from_secs(15 * 60);
         const TWO_REVIEWS: Duration = Duration::from_secs(10);
-        let mut turns_left = self.desk.nodes.len();
+        let mut turns_left = 2 * self.desk.nodes.len();
         let mut seen = (0, Instant::now());
         let is_overdue = |row: &Row| {
             [State::Queued, State::Refused].contains(&row.status)
