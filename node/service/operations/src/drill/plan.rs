@@ -253,15 +253,18 @@ fn first_for_canaries(nodes: &[Candidate]) -> Option<&Candidate> {
 fn hardest_region(nodes: &[Candidate], me: NodeId) -> String {
     let here = nodes.iter().find(|node| node.id == me);
     let here = here.map_or("", |node| node.region.as_str());
-    let regions: BTreeSet<&str> = nodes.iter().map(|node| node.region.as_str()).collect();
-    let size = |region: &str| nodes.iter().filter(|node| node.region == region).count();
-    let is_needed = |region: &str| 2 * size(region) >= nodes.len();
-    let order = |region: &&str| (is_needed(region), Reverse(size(region)), *region == here);
-    regions
-        .into_iter()
-        .min_by_key(order)
-        .unwrap_or_default()
-        .to_owned()
+    let regions = Vec::from_iter(nodes.iter().map(|node| node.region.as_str()));
+    first_dispensable(&regions, |region, size| (Reverse(size), region == here))
+}
+
+/// The first region in an order that gets its name and size. One that the quorum needs comes last, because its drill
+/// would be refused. `regions` has the region of each node.
+fn first_dispensable<K: Ord>(regions: &[&str], order: impl Fn(&str, usize) -> K) -> String {
+    let first = regions.iter().copied().min_by_key(|&region| {
+        let size = regions.iter().filter(|it| **it == region).count();
+        (2 * size >= regions.len(), order(region, size), region)
+    });
+    first.unwrap_or_default().to_owned()
 }
 
 /// The region of a scheduled drill. If the schedule has none, the region whose last drill was longest ago.
@@ -278,9 +281,8 @@ pub(crate) fn overdue_region(cluster: &Cluster, request: &DrillRequest, past: &[
         });
         there.map(|drill| drill.began_at).max()
     };
-    let regions: BTreeSet<&str> = members.iter().map(|m| m.region.as_str()).collect();
-    let overdue = regions.into_iter().min_by_key(|region| last(region));
-    overdue.unwrap_or_default().to_owned()
+    let regions = Vec::from_iter(members.iter().map(|member| member.region.as_str()));
+    first_dispensable(&regions, |region, _| last(region))
 }
 
 #[cfg(test)]
@@ -425,6 +427,14 @@ mod tests {
             );
             assert!(outcome(&chosen).contains("\nfix: "), "{}", outcome(&chosen));
         }
+    }
+
+    #[test]
+    fn a_schedule_does_not_wait_for_a_region_that_the_quorum_needs() {
+        let has_had_a_drill = |region: &str, _| region == "eu";
+        let next = |regions: &[&str]| first_dispensable(regions, has_had_a_drill);
+        assert_eq!(next(&["eu", "us", "us"]), "eu");
+        assert_eq!(next(&["eu", "us", "us", "ap", "ap"]), "ap");
     }
 
     #[test]
