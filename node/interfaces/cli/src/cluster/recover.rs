@@ -211,8 +211,15 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
         return output.json("restore/v1", &value);
     }
     show_merged(merged, output)?;
+    // On a new machine no socket is enabled yet, and the node cannot open port 25 by itself.
+    let verb = if is_rehearsal {
+        "start"
+    } else {
+        "enable --now"
+    };
     output.line(format!(
-        "New cluster {}, with this node as its only member. To start it: systemctl start holdfast",
+        "New cluster {}, with this node as its only member. To start it: systemctl {verb} holdfast-smtp.socket \
+         holdfast.service",
         hex(&restored.cluster_id)
     ))?;
     if is_rehearsal {
