@@ -74,7 +74,7 @@ pub(crate) async fn run(
                 value["dry_run"] = true.into();
                 output.json("recover/v1", &value)?;
             } else {
-                show_merged(&merged, output)?;
+                show_merged(&merged, &missing(&merged), output)?;
                 show_notifications(&merged, output)?;
                 output.line("Nothing was changed.")?;
             }
@@ -93,7 +93,7 @@ pub(crate) async fn run(
                 "The old data is in {}. Keep it until the new cluster works.",
                 kept.display()
             );
-            report(&restored, deliver, output)?;
+            report(&restored, &missing(&restored.merged), deliver, output)?;
         }
     }
     Ok(Exit::Done)
@@ -199,7 +199,12 @@ async fn replace_data(
     Ok((restored, kept))
 }
 
-pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Result<(), Failure> {
+pub(crate) fn report(
+    restored: &Restored,
+    missing: &str,
+    deliver: bool,
+    output: Output,
+) -> Result<(), Failure> {
     let merged = &restored.merged;
     let is_rehearsal = restored.purpose == Purpose::Rehearsal;
     if output.is_json() {
@@ -210,7 +215,7 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
         value["rehearsal"] = is_rehearsal.into();
         return output.json("restore/v1", &value);
     }
-    show_merged(merged, output)?;
+    show_merged(merged, missing, output)?;
     // On a new machine no socket is enabled yet, and the node cannot open port 25 by itself.
     let verb = if is_rehearsal {
         "start"
@@ -267,7 +272,7 @@ fn show_notifications(merged: &Merged, output: Output) -> Result<(), Failure> {
 }
 
 /// Says what is kept, and what may be missing.
-fn show_merged(merged: &Merged, output: Output) -> Result<(), Failure> {
+fn show_merged(merged: &Merged, missing: &str, output: Output) -> Result<(), Failure> {
     let head = &merged.head;
     output.line(format!(
         "Kept: all data of {} up to entry {} (term {}); {}, {}.",
@@ -312,25 +317,23 @@ output::count(merged.taken.in_doubt, "message")))?;
             to.join(", ")
         )))?;
     }
-    if merged.is_majority && merged.absent.is_empty() {
-        output.line("Missing: nothing that the cluster had agreed on.")?;
-    } else if merged.is_majority {
-        output.line(format!(
+    output.line(missing)
+}
+
+/// What the data of stopped nodes may lack. This does not hold for a backup, because its cluster has gone on.
+fn missing(merged: &Merged) -> String {
+    let absent = merged.absent.join(", ");
+    match (merged.is_majority, absent.is_empty()) {
+        (true, true) => "Missing: nothing that the cluster had agreed on.".to_owned(),
+        (true, false) => format!(
             "Missing: nothing that the cluster had agreed on, because this data is from a majority of the nodes. Do you \
-             need a new cluster? A majority works again when its nodes are started. There is no data from {}.",
-            merged.absent.join(", ")
-        ))?;
-    } else if merged.absent.is_empty() {
-        output.line(
-            "May be missing: what the cluster agreed on after this entry. It is not known whether a majority had more.",
-        )?;
-    } else {
-        output.line(format!(
-            "May be missing: what only {} had agreed on after this entry.",
-            merged.absent.join(", ")
-        ))?;
+             need a new cluster? A majority works again when its nodes are started. There is no data from {absent}."
+        ),
+        (false, true) => "May be missing: what the cluster agreed on after this entry. It is not known whether a \
+                          majority had more."
+            .to_owned(),
+        (false, false) => format!("May be missing: what only {absent} had agreed on after this entry."),
     }
-    Ok(())
 }
 
 fn merged_json(merged: &Merged) -> Value {

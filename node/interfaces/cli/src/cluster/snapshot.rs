@@ -128,7 +128,8 @@ pub(crate) async fn run(
             let file = spooled.as_ref().map_or(file, path_of);
             let restored = offline::restore(&data.options(), &file, &with, deliver, purpose).await;
             let restored = data.restore_owner(restored.map_err(failed))?;
-            report(&restored, deliver, output)?;
+            let missing = "Missing: all mail and all changes that came after the backup was made.";
+            report(&restored, missing, deliver, output)?;
         }
     }
     Ok(Exit::Done)
