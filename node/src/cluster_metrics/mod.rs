@@ -317,7 +317,7 @@ impl Page<'_, '_> {
         )?;
         self.gauge(
             "held_messages",
-            "Messages in the cluster, as far as this node knows",
+            "Messages in the queue, also those that are refused, on hold, or deleted and not yet discarded",
             queue.total.messages as f64,
         )?;
         self.gauge(

@@ -413,13 +413,14 @@ mod tests {
             ..StatusReply::default()
         };
         let trial = Progress {
-            step: "dry run: nothing was changed. Without it the cluster can lose 1 node".into(),
+            step: "dry run: nothing was changed. Without this node, the cluster can lose 1 node"
+                .into(),
             ..Progress::default()
         };
         assert_eq!(
             leave_question(&status, "1", &trial),
             "fra1 (id 1, region eu, the node that answers this command) leaves the cluster for good. To join again, it \
-             needs an empty data directory and a new token. Without it the cluster can lose 1 node."
+             needs an empty data directory and a new token. Without this node, the cluster can lose 1 node."
         );
     }
 }

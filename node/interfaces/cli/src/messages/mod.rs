@@ -73,7 +73,7 @@ pub(crate) enum Mail {
     /// Show the history of messages, from all nodes
     ///
     /// It has clients, rejections, delivery attempts with their replies, and decisions by people.
-    /// It goes back 30 days at most.
+    /// By default, nodes keep 30 days.
     #[command(after_help = TRACE)]
     Trace(TraceMail),
     /// Try delivery now, without waiting for the next attempt

@@ -104,7 +104,7 @@ pub(super) async fn run(
             "no node that answered has a record of it",
         )
         .exit(Exit::NotFound)
-        .fix("look further back with --since; the history goes back 30 days at most"));
+        .fix("look further back with --since; by default, nodes keep 30 days"));
     }
     Ok(())
 }

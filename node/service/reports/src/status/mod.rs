@@ -264,7 +264,7 @@ pub async fn preview_removal(
     }
     let tolerance = Tolerance::judge(&nodes, None);
     Ok(format!(
-        "Without it the cluster {}",
+        "Without this node, the cluster {}",
         tolerance.says(has_unfit_member(&nodes))
     ))
 }
