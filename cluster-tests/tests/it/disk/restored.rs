@@ -1,8 +1,13 @@
 //! Machines are restored from a snapshot, cloned and moved, while mail flows.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::thread::sleep;
+use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Behaviour, Run, Session, in_its_own_world, wait_for};
+use holdfast_cluster_tests::harness::{
+    Behaviour, ClonedNode, Run, Session, in_its_own_world, wait_for,
+};
 
 use crate::ALWAYS_TRIED;
 
@@ -31,6 +36,48 @@ fn a_restored_node_catches_up_a_clone_is_refused_and_a_moved_node_is_taken() {
         run.stop_sending();
         run.drain();
         run.judge(&[ALWAYS_TRIED, &["replicas disagree", "copies missing"]].concat());
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_refused_clone_makes_no_quorum_with_a_node_that_cannot_ask_the_original() {
+    const TWO_ELECTIONS: Duration = Duration::from_secs(13);
+    in_its_own_world(|| {
+        let mut run = Run::with_names_without_relays(3);
+        run.primaries_behave(Behaviour::Reliable);
+        run.primaries_come_up();
+        run.send(2);
+        run.wait_for_acknowledged(5);
+        let [leader, original, unaware] = run.leader_and_followers();
+        // So the clone's log is not the shorter one.
+        run.kill(&unaware);
+        let clone = run.start_clone(&original);
+        wait_for_refusal(&clone, &original);
+
+        let [alone, one, other] =
+            [&unaware, &leader, &original].map(|name| run.sandbox.machine(name).number);
+        let links = [(alone, one), (one, alone), (alone, other), (other, alone)];
+        run.cut(&links.into());
+        run.restart(&unaware);
+        sleep(TWO_ELECTIONS);
+        let status = run.sandbox.status_of(&unaware).expect("a status");
+        assert_eq!(status["quorum"], false, "{status}");
+
+        run.cut(&BTreeSet::new());
+        run.wait_until_accepted_at(&unaware);
+        run.stop_clone(clone);
+        run.stop_sending();
+        run.drain();
+        run.judge(ALWAYS_TRIED);
+    });
+}
+
+fn wait_for_refusal(clone: &ClonedNode, original: &str) {
+    let sentence = format!("two processes claim to be {original}");
+    wait_for("the reason in the clone's log", || {
+        let log = fs::read_to_string(&clone.node.log).ok()?;
+        log.contains(&sentence).then_some(())
     });
 }
 
@@ -65,10 +112,7 @@ fn a_clone_is_refused(run: &mut Run, original: &str, witness: &str) {
         [run.sandbox.node(original), &clone.node].map(|it| it.cluster.to_string());
     let event = ["node_cloned", &sentence, &first, &second];
     run.sandbox.wait_until_it_says(witness, "events", &event);
-    wait_for("the reason in the clone's log", || {
-        let log = fs::read_to_string(&clone.node.log).ok()?;
-        log.contains(&sentence).then_some(())
-    });
+    wait_for_refusal(&clone, original);
 
     let session = wait_for("the clone's port", || {
         Session::open("clone", clone.node.smtp).ok()

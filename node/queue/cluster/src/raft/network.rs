@@ -398,6 +398,10 @@ impl Connection {
         option: RPCOption,
         pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        // A node that has just started, or cannot reach the original, does not know a clone. It would elect this one.
+        if self.network.incidents.is_this_a_clone() {
+            return Err(self.failed(&Status::unavailable("this process is refused as a clone")));
+        }
         let request = wire::VoteRequest {
             envelope: self.network.peers.envelope(self.target),
             pre_vote,

@@ -66,6 +66,11 @@ impl Incidents {
         self.list(IncidentKind::NodeCloned, node, text, CALLER_LISTED);
     }
 
+    /// Whether another node has lately refused this process, because another one answers in its place.
+    pub(crate) fn is_this_a_clone(&self) -> bool {
+        self.has(IncidentKind::NodeCloned, self.me.id.0)
+    }
+
     fn list(&self, kind: IncidentKind, node: u64, text: String, time: Duration) {
         let until = Instant::now() + time;
         self.listed.lock().insert((kind, node), (text, until));
