@@ -24,7 +24,7 @@ jobs:
       - run: rustup component add clippy rustfmt
       - uses: Swatinem/rust-cache@v2
         with:
-          key: ${{ hashFiles('Cargo.toml', 'ops/set-up', 'ops/dev/rocksdb') }}
+          key: ${{ hashFiles('Cargo.toml', 'ops/set-up', 'ops/dev/rocksdb', 'ops/dev/crc32c.cc') }}
           cache-directories: ${{ env.XDG_CACHE_HOME }}/holdfast
           cache-on-failure: true
       - run: ops/dev/lint
@@ -40,7 +40,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
         with:
-          key: ${{ hashFiles('Cargo.toml', 'ops/set-up', 'ops/dev/rocksdb') }}
+          key: ${{ hashFiles('Cargo.toml', 'ops/set-up', 'ops/dev/rocksdb', 'ops/dev/crc32c.cc') }}
           cache-directories: ${{ env.XDG_CACHE_HOME }}/holdfast
           cache-on-failure: true
       - run: ops/test all --no-lints

@@ -44,7 +44,7 @@ use cluster::snapshot;
 use customers::{account, brand, plan, usage};
 use events::notify;
 use failure::{Exit, Failure};
-use node::{config, processor, serve};
+use node::{config, serve};
 use output::Output;
 use status::top;
 
@@ -55,9 +55,6 @@ use status::top;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    if let Err(failure) = processor::check() {
-        return failure.report();
-    }
     // A decoder process branches off before any thread is started.
     if std::env::args_os().skip(1).eq([holdfast_decoder::ARGUMENT]) {
         return holdfast_decoder::serve();

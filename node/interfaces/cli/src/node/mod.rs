@@ -4,7 +4,6 @@
 pub(crate) mod config;
 pub(crate) mod name_use;
 pub(crate) mod owner;
-pub(crate) mod processor;
 pub(crate) mod serve;
 pub(crate) mod stopped;
 
