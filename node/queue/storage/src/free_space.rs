@@ -7,12 +7,28 @@ use parking_lot::Mutex;
 
 use crate::reserve::Reserve;
 
+/// With fewer free inodes, a disk counts as nearly full. A node needs a few new files for each compaction.
+pub const INODES_FREE_MIN: u64 = 256;
+
 /// Bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     /// Free for this process, without the part that is reserved for root.
     pub free: u64,
     pub total: u64,
+    /// `None`: the file system has no fixed number of them, as btrfs.
+    pub inodes_free: Option<u64>,
+}
+
+impl Space {
+    /// Counts a lack of inodes as a lack of bytes: [`INODES_FREE_MIN`] of them are worth `free_min`.
+    fn limited_by_inodes(self, free_min: u64) -> Self {
+        let few = self.inodes_free.filter(|it| *it < INODES_FREE_MIN);
+        let free = few.map_or(self.free, |inodes| {
+            self.free.min(free_min / INODES_FREE_MIN * inodes)
+        });
+        Self { free, ..self }
+    }
 }
 
 /// The space on the file system that contains `path`. It may not include a quota.
@@ -21,6 +37,7 @@ pub fn disk_space(path: &Path) -> io::Result<Space> {
     Ok(Space {
         free: found.f_bavail.saturating_mul(found.f_frsize),
         total: found.f_blocks.saturating_mul(found.f_frsize),
+        inodes_free: (found.f_files > 0).then_some(found.f_favail),
     })
 }
 
@@ -42,7 +59,7 @@ impl Disk {
     /// leaves no space beyond the reserve. Then the node accepts no new mail, and current messages can finish. May
     /// block on the disk.
     pub fn look(&self, free_min: u64) -> io::Result<Space> {
-        let space = disk_space(&self.dir)?;
+        let space = disk_space(&self.dir)?.limited_by_inodes(free_min);
         if space.free < free_min {
             return Ok(space);
         }
@@ -53,5 +70,28 @@ impl Disk {
             free_min / 2
         };
         Ok(Space { free, ..space })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_without_inodes_is_full_whatever_its_free_bytes() {
+        let free_min = 1 << 30;
+        let free = |inodes_free| {
+            let (free, total) = (50 << 30, 100 << 30);
+            Space {
+                free,
+                total,
+                inodes_free,
+            }
+            .limited_by_inodes(free_min)
+            .free
+        };
+        assert_eq!([None, Some(INODES_FREE_MIN)].map(free), [50 << 30; 2]);
+        assert!((free_min / 2..free_min).contains(&free(Some(INODES_FREE_MIN - 1))));
+        assert_eq!(free(Some(0)), 0);
     }
 }

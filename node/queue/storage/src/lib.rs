@@ -56,7 +56,7 @@ pub use bodies::{BodyStore, CHUNK_BYTES, End, Reader, Writer};
 pub use broken_blobs::delete_unfinished as delete_unfinished_blobs;
 pub use disk_errors::Severity;
 pub use flusher::FlushTimes;
-pub use free_space::{Disk, Space, disk_space};
+pub use free_space::{Disk, INODES_FREE_MIN, Space, disk_space};
 pub use ledger::Store;
 pub use old_files::OldFiles;
 pub use reserve::release as release_reserve;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_config::Config;
 use holdfast_node::permissions::User;
-use holdfast_storage::disk_space;
+use holdfast_storage::{INODES_FREE_MIN, Space, disk_space};
 
 use super::{Check, output_of};
 use crate::output;
@@ -132,6 +132,19 @@ fn nearest_folder(data_dir: &Path) -> PathBuf {
 pub(super) fn disk(config: &Config) -> Vec<Check> {
     let dir = nearest_folder(&config.data_dir);
     let room = match disk_space(&dir) {
+        Ok(Space {
+            inodes_free: Some(inodes @ ..INODES_FREE_MIN),
+            ..
+        }) => Check::fault(
+            "disk",
+            format!(
+                "only {inodes} inodes are free, so the disk counts as full: the node accepts no mail"
+            ),
+            format!(
+                "delete files on that disk; `df -i {}` shows its inodes",
+                dir.display()
+            ),
+        ),
         Ok(space) => judge_space(space.free, space.total, config.limits.disk_free_min_bytes),
         Err(error) => Check::fault(
             "disk",
