@@ -127,6 +127,12 @@ impl ServeError {
                  node",
                 address.rsplit_once(':').map_or(&**address, |(host, _)| host)
             ),
+            Self::DataDir { path, error } if error.kind() == ErrorKind::ReadOnlyFilesystem => format!(
+                "the service may write only to /var/lib/holdfast. Mount the disk there, or allow this directory: run \
+                 `systemctl edit holdfast`, add [Service] and ReadWritePaths={}, and restart the node. If the disk \
+                 itself is read-only, see dmesg",
+                path.display()
+            ),
             Self::Data(_) => "restart the node: systemctl restart holdfast".into(),
             Self::UnknownSocket { .. } => format!(
                 "set FileDescriptorName= in that unit to one of {}",

@@ -249,15 +249,23 @@ impl Node {
 }
 
 fn prepare_data_dir(dir: &Path) -> Result<(), ServeError> {
+    let unusable = |error| ServeError::DataDir {
+        path: dir.to_owned(),
+        error,
+    };
     // Only the owner may read mail.
-    std::fs::DirBuilder::new()
+    let mut maker = std::fs::DirBuilder::new();
+    maker
         .recursive(true)
         .mode(0o700)
         .create(dir)
-        .map_err(|error| ServeError::DataDir {
-            path: dir.to_owned(),
-            error,
-        })?;
+        .map_err(unusable)?;
+    if let Err(error) = permissions::check_writable(dir)
+        && error.kind() == std::io::ErrorKind::ReadOnlyFilesystem
+        && Missing::disk_of(dir).is_none()
+    {
+        return Err(unusable(error));
+    }
     permissions::check_data(dir)?;
     // Even the admin socket needs some space.
     release_reserve(dir);

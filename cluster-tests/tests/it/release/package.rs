@@ -127,6 +127,26 @@ fn a_port_without_its_unit_is_told_with_the_line_that_opens_it() {
     });
 }
 
+#[test]
+#[ignore = "needs systemd; needs root"]
+fn the_error_for_a_data_dir_on_another_volume_names_the_line_that_allows_it() {
+    in_its_own_world(|| {
+        let server = server();
+        use_the_example(&server);
+        server.must(&format!(
+            "install -d -o holdfast /mnt/volume/mail && sed -i s,/var/lib/holdfast,/mnt/volume/mail, {FILE}"
+        ));
+        server.must("systemctl enable holdfast-smtp.socket holdfast");
+        assert!(!server.run("systemctl start holdfast").status.success());
+        let (why, line) = (log(&server), "ReadWritePaths=/mnt/volume/mail");
+        assert!(why.contains(line), "{why}");
+        server.must(&format!(
+            "printf '[Service]\\n{line}\\n' >/etc/systemd/system/holdfast.service.d/override.conf && systemctl daemon-reload"
+        ));
+        server.must("systemctl restart holdfast && holdfast cluster init");
+    });
+}
+
 /// The rights that certbot sets: the folders and the key are only for root.
 const AS_CERTBOT: &str = "umask 022 && mkdir -p /etc/letsencrypt && cd /etc/letsencrypt && \
      mkdir -m 700 live archive && mkdir live/mx1 archive/mx1 && \
