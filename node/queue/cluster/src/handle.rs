@@ -43,6 +43,7 @@ use crate::rpc::peers::Peers;
 use crate::rpc::requests::Requests;
 use crate::status::incidents::Incidents;
 use crate::status::lag::Lag;
+use crate::upkeep::check_timer::CheckTimer;
 use crate::upkeep::comparison::Comparison;
 use crate::upkeep::disk_space::{self, DiskSpace};
 use crate::upkeep::state_hash::StateHash;
@@ -98,6 +99,7 @@ pub(crate) struct Inner {
     pub(crate) faults: Arc<Faults>,
 
     // What this node observes and reports.
+    pub(crate) check_timer: CheckTimer,
     pub(crate) lag: Lag,
     pub(crate) stall: Arc<Stall>,
     pub(crate) incidents: Arc<Incidents>,

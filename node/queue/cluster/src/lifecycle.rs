@@ -40,6 +40,7 @@ use crate::rpc::service::Service;
 use crate::status::incidents::Incidents;
 use crate::status::lag::{self, Lag};
 use crate::stores::{Stores, complete};
+use crate::upkeep::check_timer::CheckTimer;
 use crate::upkeep::disk_space::DiskSpace;
 use crate::upkeep::{self, comparison, migration, sweeping};
 use crate::{Bodies, Identity, Options, Replica, StartError, acceptor, level, links};
@@ -178,6 +179,7 @@ pub fn start(
             clones: Clones::default(),
             incidents,
             comparison,
+            check_timer: CheckTimer::start(),
             lag: Lag::default(),
             faults: Arc::default(),
         });

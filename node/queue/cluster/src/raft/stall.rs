@@ -10,15 +10,13 @@ use std::time::Duration;
 use holdfast_mail::mutant;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::handle::Replica;
 use crate::raft::types::LogId;
 
 /// How long an entry may wait for a quorum.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(5);
-
-const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Whether the log is stalled, as the leader has last said.
 #[derive(Debug, Default)]
@@ -47,7 +45,7 @@ pub(crate) async fn watch(replica: Replica) {
     // An entry that was not committed yet, and since when it is in the log at least.
     let mut awaited: Option<(u64, Instant)> = None;
     loop {
-        sleep(CHECK_EVERY).await;
+        replica.0.check_timer.tick().await;
         let Some((stored, last)) = progress(&replica) else {
             awaited = None;
             continue;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::Replica;
 use crate::raft::types::LogId;
@@ -17,8 +17,6 @@ pub const LAG_MAX: Duration = Duration::from_secs(3);
 
 /// A node that has just started may lack this many entries before it has measured a time.
 const ENTRIES_BEHIND_MAX: u64 = 64;
-
-const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(crate) struct Lag(Mutex<Measured>);
@@ -69,7 +67,7 @@ pub(crate) async fn measure(replica: Replica) {
     // The commits that are waited for, and since when.
     let mut awaited = None;
     loop {
-        sleep(CHECK_EVERY).await;
+        replica.0.check_timer.tick().await;
         let now = Instant::now();
         let mut measured = *replica.0.lag.0.lock();
         let was_behind = measured.behind_since.is_some();

@@ -1,5 +1,6 @@
 //! The periodic work of a node. This file deletes bodies, watches the disk, and evicts the content of finished mail.
 
+pub(crate) mod check_timer;
 pub(crate) mod comparison;
 pub(crate) mod disk_space;
 pub(crate) mod migration;
@@ -25,10 +26,6 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::Replica;
 use crate::handle::Inner;
 use disk_space::Stored;
-
-/// How often the free disk space is checked. In this time even the fastest senders cannot fill the space that is
-/// kept free.
-const DISK_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// How often the space of deleted bodies is freed while the disk is nearly full. Nothing is done if no body was
 /// deleted meanwhile.
@@ -109,10 +106,8 @@ pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
     let mut reclaiming = spawn(std::future::ready(()));
     let mut evicting = AbortOnDropHandle::new(spawn(std::future::ready(())));
     let mut counting = AbortOnDropHandle::new(spawn(std::future::ready(())));
-    let mut every = tokio::time::interval(DISK_CHECK_EVERY);
-    every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        every.tick().await;
+        replica.0.check_timer.tick().await;
         let inner = replica.0.clone();
         let disk = disk.clone();
         if let Err(error) = holdfast_system::blocking(move || check_disk(&inner, &disk)).await {

@@ -9,15 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_mail::{NodeId, mutant};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{SLOW_FLUSH_SECONDS, transfer};
 use crate::Replica;
 use crate::links::{Table, is_quorum};
 use crate::membership::{name_of, voter_sets};
 use crate::raft::types::VoterSets;
-
-const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// How long the link table must call for a new leader while no mail is accepted. Reports in transit have arrived by
 /// then.
@@ -102,7 +100,7 @@ pub(crate) async fn run(replica: Replica) {
     let mut last = None;
     let mut since = Instant::now();
     loop {
-        sleep(CHECK_EVERY).await;
+        replica.0.check_timer.tick().await;
         let next = needed_move(&replica);
         // The best successor may change while the table fills.
         let kind = next.as_ref().map(std::mem::discriminant);
@@ -136,7 +134,7 @@ async fn be_silent(replica: &Replica, why: &str) {
     while replica.is_leader()
         && (Instant::now() < until || needed_move(replica) == Some(Move::FallSilent))
     {
-        sleep(CHECK_EVERY).await;
+        replica.0.check_timer.tick().await;
     }
     replica.0.silence.0.store(false, Ordering::Relaxed);
 }
