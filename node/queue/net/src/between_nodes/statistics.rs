@@ -1,5 +1,5 @@
-//! What is known of the connections of one channel: how many segments the kernel had to send again, and whether a
-//! connection is new.
+//! What is known of the connections of one channel: how many segments were lost, whether a connection is new, and why
+//! none could be opened.
 
 use std::io;
 use std::ops::Add;
@@ -22,8 +22,8 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// Fewer segments say nothing about a line. A quiet link sends so many in about a minute.
 const SENT_MIN: u64 = 100;
 
-/// Fewer repeated segments are no loss. The kernel also repeats a segment when a busy machine acknowledges it late.
-const SENT_AGAIN_MIN: u64 = 8;
+/// Fewer segments are no loss: the receiver's report of a duplicate may still be on its way.
+const LOST_MIN: u64 = 8;
 
 /// Segments with data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +31,9 @@ pub struct Segments {
     /// With those that were sent again.
     pub sent: u64,
     pub sent_again: u64,
+    /// Of those, the ones that the receiver had already (D-SACK, RFC 2883). A busy machine acknowledges late, and the
+    /// kernel then retransmits what was not lost.
+    pub duplicates: u64,
 }
 
 impl Segments {
@@ -39,10 +42,11 @@ impl Segments {
         if self.sent < SENT_MIN {
             return None;
         }
-        if self.sent_again < SENT_AGAIN_MIN {
+        let lost = self.sent_again.saturating_sub(self.duplicates);
+        if lost < LOST_MIN {
             return Some(0);
         }
-        u32::try_from(self.sent_again.min(self.sent) * 1_000_000 / self.sent).ok()
+        u32::try_from(lost.min(self.sent) * 1_000_000 / self.sent).ok()
     }
 }
 
@@ -53,6 +57,7 @@ impl Add for Segments {
         Self {
             sent: self.sent + other.sent,
             sent_again: self.sent_again + other.sent_again,
+            duplicates: self.duplicates + other.duplicates,
         }
     }
 }
@@ -132,11 +137,12 @@ impl Counted {
             return;
         }
         self.next_read = now + READ_EVERY;
-        if let Ok(counters) = kernel::counters(&self.stream) {
+        if let Some(counters) = kernel::counters(&self.stream) {
             let before = std::mem::replace(&mut self.counted, counters);
             self.statistics.count(Segments {
                 sent: counters.sent.wrapping_sub(before.sent).into(),
                 sent_again: counters.sent_again.wrapping_sub(before.sent_again).into(),
+                duplicates: counters.duplicates.wrapping_sub(before.duplicates).into(),
             });
         }
     }
@@ -184,33 +190,50 @@ impl AsyncWrite for Counted {
 }
 
 mod kernel {
+    use std::sync::LazyLock;
+
     use nix::{getsockopt_impl, libc, sockopt_impl};
     use tokio::net::TcpStream;
 
-    // The first 160 bytes of `struct tcp_info` in linux/tcp.h, which Linux has had since 4.6. New fields are appended.
+    // The first 220 bytes of `struct tcp_info` in linux/tcp.h. New fields are appended.
     sockopt_impl!(
         #[allow(unreachable_pub, reason = "the macro makes the type public")]
         TcpInfo,
         GetOnly,
         libc::IPPROTO_TCP,
         libc::TCP_INFO,
-        [u32; 40]
+        [u32; 55]
     );
     const TOTAL_RETRANS: usize = 25;
     const DATA_SEGS_OUT: usize = 39;
+    const DSACK_DUPS: usize = 54;
+
+    /// Before Linux 4.19 the struct is shorter, and nix would panic.
+    static HAS_ALL_FIELDS: LazyLock<bool> = LazyLock::new(|| {
+        let system = nix::sys::utsname::uname();
+        system.is_ok_and(|it| version(&it.release().to_string_lossy()) >= Some((4, 19)))
+    });
+
+    fn version(release: &str) -> Option<(u32, u32)> {
+        let mut numbers = release.split(|c: char| !c.is_ascii_digit());
+        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    }
 
     /// Since the connection has opened. They wrap around.
     #[derive(Clone, Copy, Default)]
     pub(super) struct Counters {
         pub(super) sent: u32,
         pub(super) sent_again: u32,
+        pub(super) duplicates: u32,
     }
 
-    pub(super) fn counters(stream: &TcpStream) -> nix::Result<Counters> {
-        let info = nix::sys::socket::getsockopt(stream, TcpInfo)?;
-        Ok(Counters {
+    pub(super) fn counters(stream: &TcpStream) -> Option<Counters> {
+        let info = HAS_ALL_FIELDS.then(|| nix::sys::socket::getsockopt(stream, TcpInfo));
+        let info = info?.ok()?;
+        Some(Counters {
             sent: info[DATA_SEGS_OUT],
             sent_again: info[TOTAL_RETRANS],
+            duplicates: info[DSACK_DUPS],
         })
     }
 }
@@ -242,15 +265,23 @@ mod tests {
     }
 
     #[test]
-    fn a_few_repeated_segments_are_no_loss_but_a_quiet_link_shows_two_percent() {
-        for (sent, sent_again, lost) in [
-            (99, 50, None),
-            (100, 1, Some(0)),
-            (300, 7, Some(0)),
-            (100, 10, Some(100_000)),
-            (500, 10, Some(20_000)),
+    fn needless_retransmissions_are_no_loss_but_a_quiet_link_shows_two_percent() {
+        for (sent, sent_again, duplicates, lost) in [
+            (99, 50, 0, None),
+            (100, 1, 0, Some(0)),
+            (300, 7, 0, Some(0)),
+            (100, 10, 0, Some(100_000)),
+            (500, 10, 0, Some(20_000)),
+            (10_000, 484, 480, Some(0)),
+            (500, 60, 50, Some(20_000)),
+            // The retransmissions were in a period that is forgotten.
+            (500, 0, 20, Some(0)),
         ] {
-            let segments = Segments { sent, sent_again };
+            let segments = Segments {
+                sent,
+                sent_again,
+                duplicates,
+            };
             assert_eq!(segments.lost_per_million(), lost, "{segments:?}");
         }
     }
@@ -260,6 +291,7 @@ mod tests {
         let lossy = Segments {
             sent: 100,
             sent_again: 5,
+            duplicates: 1,
         };
         let statistics = Statistics::default();
         statistics.count(lossy);
