@@ -13,8 +13,7 @@ const SETUP: &str = "holdfast setup mx1.holdfast.example --region eu";
 fn one_node_keeps_mail_through_a_restart_and_grows_to_three() {
     in_its_own_world(|| {
         let _network = Network::new(3);
-        let servers: Vec<_> = (1..=3).map(Server::boot_in_network).collect();
-        let mut internet = Internet::around(&servers);
+        let (mut internet, servers) = Internet::with_three_machines();
         servers.iter().for_each(package::install);
         let first = &servers[0];
         setup_is_repeated_after_each_mistake(first);
@@ -49,6 +48,7 @@ fn one_node_keeps_mail_through_a_restart_and_grows_to_three() {
 
         let lines = lines_to_paste(&enter(first, SETUP));
         a_cluster_that_was_created_by_mistake_is_not_taken_for_a_join(&servers[1], &lines[0]);
+        a_firewall_is_named_and_uses_up_no_token(&servers[..2], &lines[0]);
         for (server, line) in servers[1..].iter().zip(&lines) {
             enter(server, line);
             enter(server, line);
@@ -104,6 +104,25 @@ fn a_cluster_that_was_created_by_mistake_is_not_taken_for_a_join(server: &Server
     enter(server, "holdfast setup mx2.holdfast.example");
     fails(server, line, "empty its data_dir");
     server.must("systemctl stop 'holdfast*.socket' holdfast.service && rm -r /var/lib/holdfast/*");
+}
+
+/// `line` joins the second machine to the first one.
+fn a_firewall_is_named_and_uses_up_no_token(servers: &[Server], line: &str) {
+    for (number, closed) in (1..).zip(servers) {
+        closed.must("iptables -A INPUT -p tcp --dport 7400 -j DROP");
+        let said = package::said(&servers[1].run(line));
+        for words in [
+            &format!("[2001:db8:{number}::1]:7400 (no answer)"),
+            &format!("198.51.100.{number}:7400 (no answer)"),
+            "a firewall probably blocks port 7400",
+        ] {
+            assert!(
+                said.contains(words) && !said.contains("may have joined"),
+                "{said}"
+            );
+        }
+        closed.must("iptables -F");
+    }
 }
 
 fn a_zone_with_one_node_is_pointed_out(server: &Server, internet: &mut Internet) {

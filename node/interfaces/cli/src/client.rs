@@ -83,8 +83,6 @@ fn user_config_dir() -> Option<PathBuf> {
     Some(folder?.join("holdfast"))
 }
 
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
-
 async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failure> {
     let file = global
         .identity
@@ -120,18 +118,16 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
         not_reached(address, why)
             .fix("check that the address is a node's admin.listen, or try another node")
     };
-    let connecting = grpc::reach(address, TLS_NAME, &client);
-    match tokio::time::timeout(CONNECT_TIME_MAX, connecting).await {
-        Ok(Ok(())) => {}
+    match grpc::reach(address, TLS_NAME, &client).await {
+        Ok(()) => {}
         // Another node would give the same TLS error.
-        Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             return Err(unreachable(&error).fix(
                 "the identity is of another cluster, or older than the cluster's certificate authority: ask an admin for \
                  a new one (holdfast access grant)",
             ));
         }
-        Ok(Err(error)) => return Err(unreachable(&error)),
-        Err(_) => return Err(unreachable(&"no answer in time")),
+        Err(error) => return Err(unreachable(&error)),
     }
     Ok(client_on(grpc::channel(
         address,

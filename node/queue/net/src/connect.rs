@@ -1,7 +1,7 @@
 //! Outgoing connections.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -27,20 +27,26 @@ pub fn tcp(address: SocketAddr, limit: Duration) -> BoxFuture<'static, io::Resul
     })
 }
 
-/// This machine's addresses on its default routes, one for each family that has a route. No packet is sent.
-pub fn source_addresses() -> Vec<IpAddr> {
-    let source = |(any, far): (&str, &str)| {
-        let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(far).ok()?;
-        let source = socket.local_addr().ok()?.ip();
-        (source != socket.peer_addr().ok()?.ip()).then_some(source)
+/// The address that a connection to `destination` would come from. `None`: there is no route. No packet is sent.
+pub fn source_address(destination: IpAddr) -> Option<IpAddr> {
+    let any: IpAddr = match destination {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect((destination, 25)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// This machine's addresses on its default routes, one for each family that has a route.
+pub fn source_addresses() -> Vec<IpAddr> {
     // No host has these addresses (RFC 5737, RFC 3849).
-    let families = [
-        ("0.0.0.0:0", "203.0.113.251:25"),
-        ("[::]:0", "[2001:db8:ffff::fb]:25"),
+    let far: [IpAddr; 2] = [
+        Ipv4Addr::new(203, 0, 113, 251).into(),
+        Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 0xfb).into(),
     ];
-    families.into_iter().filter_map(source).collect()
+    let source = |far| source_address(far).filter(|source| *source != far);
+    far.into_iter().filter_map(source).collect()
 }
 
 /// Resolves `host:port` with this machine's own resolver.

@@ -21,11 +21,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
-use tokio_rustls::{TlsConnector, server};
+use tokio_rustls::{TlsConnector, client, server};
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use crate::between_nodes::{Counted, Statistics, small_packets, use_bbr};
+use crate::between_nodes::race::{self, CONNECT_TIME_MAX};
+use crate::between_nodes::{Counted, Statistics, use_bbr};
 use crate::handshake_limits::FailedHandshakes;
 use crate::listen::{DELAY_WHEN_EXHAUSTED, Listener};
 use crate::node_finder::NodeFinder;
@@ -44,8 +45,6 @@ const UNAUTHENTICATED_MAX: usize = 8;
 
 /// The time in which a client without a certificate must have joined.
 const UNAUTHENTICATED_TIME_MAX: Duration = Duration::from_secs(90);
-
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// HTTP/2 pings. A peer that does not answer for this time is gone, even if TCP still reports a connection.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
@@ -317,32 +316,21 @@ pub fn counted_channel(
     finder: &NodeFinder,
     statistics: Statistics,
 ) -> Channel {
-    let target = address.to_owned();
-    let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string());
-    let client = client.clone();
-    let finder = finder.clone();
+    let target = Arc::new((address.to_owned(), name.to_owned()));
+    let (client, finder) = (client.clone(), finder.clone());
     let connect = tower::service_fn(move |_: Uri| {
-        let target = target.clone();
-        let name = name.clone();
-        let finder = finder.clone();
-        let statistics = statistics.clone();
-        let connector = TlsConnector::from(client.config());
+        let (target, statistics) = (target.clone(), statistics.clone());
+        let (client, finder) = (client.clone(), finder.clone());
         async move {
-            let name = name.map_err(io::Error::other)?;
-            let stream = small_packets::connect(&finder.find(&target).await?).await?;
-            stream.set_nodelay(true)?;
-            let has_bbr = use_bbr(&stream);
-            let stream = Counted::new(stream, statistics.clone());
-            let stream = connector.connect(name, stream).await?;
-            if has_bbr {
-                statistics.note_new_bbr_connection();
-            }
-            Ok::<_, io::Error>(TokioIo::new(stream))
+            let (address, name) = &*target;
+            let opened = open(address, name, &client, &finder, &statistics).await;
+            statistics.note_attempt(opened.as_ref().err());
+            opened.map(TokioIo::new)
         }
     });
-    // The address in the URI is not used. The connector has the real one.
+    // The address in the URI is not used. The connector has the real one, and its own time limit: that of tonic would
+    // not say what was tried, nor that no request was sent.
     let endpoint = Endpoint::from_static("http://cluster.holdfast.internal")
-        .connect_timeout(CONNECT_TIME_MAX)
         .http2_keep_alive_interval(KEEPALIVE_EVERY)
         .keep_alive_timeout(KEEPALIVE_TIME_MAX)
         .keep_alive_while_idle(true)
@@ -351,12 +339,41 @@ pub fn counted_channel(
     #[cfg(any(test, feature = "simulation"))]
     if let Some(switch) = crate::simulated::switch() {
         let address = address.to_owned();
+        let endpoint = endpoint.connect_timeout(CONNECT_TIME_MAX);
         return endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let connecting = switch.clone().connect(address.clone());
             async { connecting.await.map(TokioIo::new) }
         }));
     }
     endpoint.connect_with_connector_lazy(connect)
+}
+
+async fn open(
+    address: &str,
+    name: &str,
+    client: &ClusterClient,
+    finder: &NodeFinder,
+    statistics: &Statistics,
+) -> io::Result<client::TlsStream<Counted>> {
+    let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+    let addresses = finder.find(address).await.map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot look up {address}: {error}"))
+    })?;
+    let connector = TlsConnector::from(client.config());
+    let handshake = |stream: TcpStream| {
+        let (connector, name, statistics) = (connector.clone(), name.clone(), statistics.clone());
+        async move {
+            stream.set_nodelay(true)?;
+            let has_bbr = use_bbr(&stream);
+            let stream = Counted::new(stream, statistics.clone());
+            let stream = connector.connect(name, stream).await?;
+            if has_bbr {
+                statistics.note_new_bbr_connection();
+            }
+            Ok(stream)
+        }
+    };
+    Ok(race::connect_with(&addresses, handshake).await?)
 }
 
 /// Tests a TLS connection to `address`.
@@ -366,12 +383,10 @@ pub fn reach<'a>(
     client: &'a ClusterClient,
 ) -> BoxFuture<'a, io::Result<()>> {
     Box::pin(async move {
-        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-        let stream = TcpStream::connect(address).await?;
-        TlsConnector::from(client.config())
-            .connect(name, stream)
-            .await?;
-        Ok(())
+        let (finder, statistics) = (NodeFinder::default(), Statistics::default());
+        open(address, name, client, &finder, &statistics)
+            .await
+            .map(drop)
     })
 }
 

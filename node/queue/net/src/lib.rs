@@ -4,7 +4,7 @@
 //! | question | file |
 //! |---|---|
 //! | How do nodes find, authenticate and call each other? | `node_finder.rs`, `authority.rs`, `tls/`, `grpc.rs` |
-//! | How is TCP set up for long lines, and how is their loss counted? | `between_nodes/` |
+//! | Which address of a node is used, how is TCP set up for long distances, and how is packet loss counted? | `between_nodes/` |
 //! | How are clients limited? | `connection_limits.rs`, `rate_limit.rs`, `handshake_limits.rs`, `sign_in_limits.rs` |
 //! | Who is the client behind a load balancer? | `accept.rs` |
 //! | Which name server is asked, and whose answer counts for DANE? | `dns/servers.rs` |

@@ -192,7 +192,10 @@ impl From<MembershipError> for Error {
         match error {
             MembershipError::Refused(why) => Self::advised(Kind::Conflict, why),
             MembershipError::NotAToken | MembershipError::TornToken => Self::wrong(error),
-            MembershipError::Unreachable { .. } => Self::unavailable(error),
+            MembershipError::Unreachable { .. } => Self::unavailable(error).operator_fix(
+                "check that those nodes run, and that their firewalls admit this machine at the cluster port; then \
+                 run the same command again",
+            ),
             MembershipError::InDoubt(why) => Self::advised(Kind::InDoubt, why),
             MembershipError::Certificate(_) => Self::broken(error),
         }

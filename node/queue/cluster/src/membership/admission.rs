@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, Refusal, Reply, query};
 use holdfast_mail::{Advised, NodeId};
-use holdfast_net::{authority, connect};
+use holdfast_net::{authority, between_nodes};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
@@ -33,9 +33,6 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 /// How many requests may wait for an unknown invitation at a time. There is a limit, because any client can invent a
 /// token. A request with a known invitation does not count.
 pub(crate) const WAITING_MAX: usize = 8;
-
-/// How long it may take to find the node that asks, and to connect to it.
-const REACH_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How long a node that was admitted may wait until this node has applied the admission. This is nearly always done
 /// already.
@@ -208,15 +205,19 @@ async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status>
             )));
         }
     }
-    let mut why = String::new();
-    for endpoint in endpoints {
-        match connect::tcp(endpoint, REACH_TIME_MAX).await {
-            Ok(_) => return Ok(()),
-            Err(error) => why = error.to_string(),
-        }
+    let Err(error) = between_nodes::connect(&endpoints).await else {
+        return Ok(());
+    };
+    let why = format!("{me} cannot connect to {address}, the cluster.address of {name}: {error}");
+    if !error.suggests_a_firewall() {
+        return Err(refused(why));
     }
-    Err(refused(format!(
-        "{me} cannot connect to {address}, the cluster.address of {name}: {why}"
+    Err(refusal(Advised::new(
+        format!("{why}. The invitation is still good"),
+        format!(
+            "open that port in the firewall of {name} for all other nodes, and join again. If {address} is not \
+             this machine, correct cluster.address and restart the node"
+        ),
     )))
 }
 

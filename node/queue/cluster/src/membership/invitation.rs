@@ -122,7 +122,7 @@ pub fn redeem<'a>(
             level: level::known(),
             wan_profile: profile.word().into(),
         };
-        let mut why = String::from("the token names no address");
+        let mut failures = Vec::new();
         let advice = |status: &tonic::Status| released::advised(status.message());
         let mut in_doubt = false;
         let mut busy_reason = None;
@@ -152,16 +152,16 @@ pub fn redeem<'a>(
                     };
                     return Ok((identity, reply.members));
                 }
-                Ok(Err(status)) if was_not_sent(&status) => why = status.message().into(),
+                Ok(Err(status)) if was_not_sent(&status) => {
+                    failures.push(status.message().to_owned())
+                }
                 Ok(Err(status)) if is_transport_error(&status) => {
                     in_doubt = true;
-                    why = format!(
-                        "the connection to {address} broke off: {}",
-                        status.message()
-                    );
+                    let why = status.message();
+                    failures.push(format!("the connection to {address} broke off: {why}"));
                 }
                 Ok(Err(status)) => match status.code() {
-                    tonic::Code::Unavailable => why = status.message().into(),
+                    tonic::Code::Unavailable => failures.push(status.message().to_owned()),
                     tonic::Code::ResourceExhausted => {
                         busy_reason = Some(status.message().to_owned());
                         if Instant::now() < ask_again_until {
@@ -176,7 +176,7 @@ pub fn redeem<'a>(
                     }
                     tonic::Code::Unknown | tonic::Code::Internal | tonic::Code::Cancelled => {
                         in_doubt = true;
-                        why = format!("{address} did not finish it: {}", status.message());
+                        failures.push(format!("{address} did not finish it: {}", status.message()));
                     }
                     _ => {
                         return Err(MembershipError::Refused(advice(&status)));
@@ -184,10 +184,11 @@ pub fn redeem<'a>(
                 },
                 Err(_) => {
                     in_doubt = true;
-                    why = format!("{address} did not answer in time");
+                    failures.push(format!("{address} did not answer in time"));
                 }
             }
         }
+        let why = failures.join("; ");
         if in_doubt {
             return Err(MembershipError::InDoubt(Advised::new(
                 format!("{why}; the token may be used up"),
@@ -339,6 +340,19 @@ mod tests {
         // No process listens there.
         let reported = join("127.0.0.1:1".into()).await;
         assert!(matches!(reported, Err(MembershipError::Unreachable { .. })));
+
+        // A firewall drops the packets, as Linux does while a listen backlog is full.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let full = socket.listen(0).unwrap();
+        let silent = full.local_addr().unwrap();
+        let _waiting = tokio::net::TcpStream::connect(silent).await.unwrap();
+        let reported = join(silent.to_string()).await;
+        let Err(MembershipError::Unreachable { why, .. }) = reported else {
+            panic!("{:?}", reported.err());
+        };
+        assert!(why.contains(&format!("{silent} (no answer)")), "{why}");
+        assert!(why.contains("firewall"), "{why}");
 
         // The node is admitted, but the answer is lost.
         let seen = replica.clone();

@@ -80,7 +80,7 @@ pub enum MembershipError {
     #[error("a part of the token is missing: copy all of what `holdfast cluster invite` printed")]
     TornToken,
     #[error(
-        "no node of the cluster answers at {addresses}: {why}. Nothing was changed; check the network and try again"
+        "no node of the cluster answers at {addresses}: {why}. Nothing was changed, and the token was not used"
     )]
     Unreachable { addresses: String, why: String },
     /// The step has begun, and its result is unknown, for example because a request got no answer.

@@ -1,11 +1,13 @@
 //! TCP between nodes. Their lines are long, lose packets, and may pass a tunnel.
 
+pub(crate) mod race;
 pub(crate) mod small_packets;
 mod statistics;
 
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
+pub use race::{NoConnection, connect};
 pub(crate) use statistics::Counted;
 pub use statistics::{Segments, Statistics};
 

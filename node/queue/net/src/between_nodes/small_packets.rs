@@ -22,19 +22,7 @@ pub(crate) fn limit(socket: &impl AsFd) {
     }
 }
 
-/// Connects to the first address that accepts. The error is that of the last one.
-pub(crate) async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "it has no address");
-    for address in addresses {
-        match connect_to(*address).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-async fn connect_to(address: SocketAddr) -> io::Result<TcpStream> {
+pub(super) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -66,13 +54,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_limits_both_directions_and_passes_over_a_dead_address() {
-        let dead = TcpSocket::new_v4().unwrap();
-        dead.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    async fn a_caller_limits_both_directions() {
         let (listener, address) = listener();
-        let stream = connect(&[dead.local_addr().unwrap(), address])
-            .await
-            .unwrap();
+        let stream = connect(address).await.unwrap();
         assert!(is_limited(&stream) && is_limited(&listener.accept().await.0));
         assert!(!is_limited(&TcpStream::connect(address).await.unwrap()));
     }

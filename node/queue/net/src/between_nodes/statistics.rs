@@ -72,6 +72,7 @@ struct State {
     this_period: Segments,
     last_period: Segments,
     has_new_bbr_connection: bool,
+    connect_failure: Option<String>,
 }
 
 impl Statistics {
@@ -89,6 +90,15 @@ impl Statistics {
 
     pub(crate) fn note_new_bbr_connection(&self) {
         self.0.lock().has_new_bbr_connection = true;
+    }
+
+    /// Why the last attempt to open a connection has failed, if it has.
+    pub fn connect_failure(&self) -> Option<String> {
+        self.0.lock().connect_failure.clone()
+    }
+
+    pub(crate) fn note_attempt(&self, failure: Option<&io::Error>) {
+        self.0.lock().connect_failure = failure.map(ToString::to_string);
     }
 
     fn count(&self, segments: Segments) {
