@@ -17,7 +17,7 @@ impl Page<'_, '_> {
         )?;
         self.labelled(
             "link_broken",
-            "1 while a peer runs, and the link from this node to it does not carry mail",
+            "1 while a peer runs, and the link from this node to it carries no mail, or allows no new connection",
             "peer",
             cluster.own_links().into_iter().map(as_number),
         )?;

@@ -74,7 +74,7 @@ pub use founding::found;
 pub use handle::Replica;
 pub use holdfast_cluster_proto::self_test::Outcome as SelfTestOutcome;
 pub use lifecycle::start;
-pub use links::{BrokenLink, broken_links};
+pub use links::{BrokenLink, broken_links, faulty_links};
 pub use membership::credentials::read as credentials;
 pub use membership::identity::{Identity, IdentityError};
 pub use membership::level;

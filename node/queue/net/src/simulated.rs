@@ -50,6 +50,8 @@ struct Inner {
     cut: BTreeSet<(usize, usize)>,
     /// The links on which the first host's connections to the second are refused.
     refused: BTreeSet<(usize, usize)>,
+    /// The links on which the first host's new connections to the second get no answer.
+    only_open: BTreeSet<(usize, usize)>,
     /// The links that lose large packets. All later data of the stream waits for such a packet.
     only_small: BTreeSet<(usize, usize)>,
     /// The bytes per millisecond of each stream on a slow link.
@@ -150,6 +152,11 @@ impl Switch {
         inner.reset(|flow| flow.opened == (from, to));
     }
 
+    /// Drops the new connections from `from` to `to`, as a stateful firewall does. Open ones still work.
+    pub fn pass_only_open(&self, from: usize, to: usize) {
+        self.0.lock().only_open.insert((from, to));
+    }
+
     pub fn pass_only_small(&self, from: usize, to: usize) {
         self.0.lock().only_small.insert((from, to));
     }
@@ -183,6 +190,7 @@ impl Switch {
         let mut inner = self.0.lock();
         inner.cut.clear();
         inner.refused.clear();
+        inner.only_open.clear();
         inner.only_small.clear();
     }
 
@@ -231,7 +239,8 @@ impl Switch {
 
     fn connection(&self, from: usize, to: usize) -> Option<Pipe> {
         let mut inner = self.0.lock();
-        if inner.cut.contains(&(from, to)) || inner.cut.contains(&(to, from)) {
+        let is_cut = inner.cut.contains(&(from, to)) || inner.cut.contains(&(to, from));
+        if is_cut || inner.only_open.contains(&(from, to)) {
             return None;
         }
         let listener = inner.hosts.get(&to)?.listener.clone()?;

@@ -22,10 +22,12 @@ pub fn check<'a>(
 ) -> BoxFuture<'a, Result<report::Readiness, Error>> {
     Box::pin(async move {
         let server = server.map(parse_primary).transpose()?;
-        let (status, others) = tokio::try_join!(
-            status(cluster, surveys),
-            readiness::check(cluster, server.as_ref())
-        )?;
+        // The nodes keep what their new connections have shown, and the status then has it.
+        let (others, _) = tokio::join!(
+            readiness::check(cluster, server.as_ref()),
+            cluster.fresh_reports(None)
+        );
+        let (others, status) = (others?, status(cluster, surveys).await?);
         let links = status
             .nodes
             .iter()

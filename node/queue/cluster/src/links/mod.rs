@@ -5,11 +5,15 @@
 //! |---|---|
 //! | `probe.rs` | probes each connection to each other member |
 //! | `warm_up.rs` | opens the windows of a new connection with growing probes |
+//! | `new_connections.rs` | tests each minute whether a new connection can still be opened |
 //! | `link.rs` | diagnoses one link from its unanswered probes |
 //! | `rows.rs` | each node's results are its *row*; the probes carry the rows to all nodes |
 //! | `table.rs` | all rows together: which nodes *talk*, that is, reach each other in both directions |
+//! | `faults.rs` | the faulty links in the nodes' reports, and their texts |
 
+mod faults;
 mod link;
+pub(crate) mod new_connections;
 pub(crate) mod probe;
 mod rows;
 mod table;
@@ -22,9 +26,9 @@ use holdfast_mail::NodeId;
 
 use crate::Replica;
 use crate::membership::voter_sets;
+pub use faults::{BrokenLink, broken_links, faulty_links};
 pub(crate) use rows::Rows;
-pub use table::{BrokenLink, broken_links};
-pub(crate) use table::{Table, is_quorum};
+pub(crate) use table::{Table, best_group, is_quorum};
 
 /// A disk hangs if a flush has not returned after this time.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(10);
@@ -98,11 +102,14 @@ impl Replica {
         table.rows().any(is_apart) && !self.commits()
     }
 
-    /// The name of each other member, and whether it runs while the link from this node to it is broken.
+    /// The name of each other member, and whether it runs while the link from this node to it is faulty.
     pub fn own_links(&self) -> Vec<(String, bool)> {
         let me = self.me().id.0;
         let table = self.link_table();
-        let is_broken = |node| table.has_row(node) && table.lack(me, node).is_some();
+        let is_broken = |node| {
+            table.has_row(node)
+                && (table.lack(me, node).is_some() || self.0.links.has_connect_failure(node))
+        };
         let members = self.0.members.borrow();
         let others = members.iter().filter(|(node, _)| **node != me);
         others

@@ -14,9 +14,9 @@ use holdfast_system::{spawn, vital};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::faults::words;
 use super::link::{Link, PADDED};
-use super::table::words;
-use super::warm_up;
+use super::{new_connections, warm_up};
 use crate::Replica;
 use crate::membership::name_of;
 use crate::rpc::peers::Purpose;
@@ -63,7 +63,8 @@ async fn probe_link(replica: Replica, node: u64) {
     futures::join!(
         join_all(connections),
         log_changes(&replica, node),
-        warm_up::run(&replica, node)
+        warm_up::run(&replica, node),
+        new_connections::run(&replica, node)
     );
 }
 
@@ -157,10 +158,7 @@ pub(super) async fn send_padded(
     padding_bytes: usize,
     limit: Duration,
 ) -> Result<u32, String> {
-    let mut probe = wire::Probe {
-        address: replica.me().cluster_address.clone(),
-        ..wire::Probe::default()
-    };
+    let mut probe = empty_probe(replica);
     if purpose == Purpose::Pulse {
         probe.rows = all_rows(replica);
     } else {
@@ -175,6 +173,28 @@ pub(super) async fn send_padded(
     replica.0.clones.answered(node, answer.process, asked_at);
     replica.0.links.hear(node, answer.link_rows);
     Ok(answer.process)
+}
+
+/// Sends one probe over a connection of its own, and closes that.
+pub(super) async fn send_over_new_connection(replica: &Replica, node: u64) -> Result<(), String> {
+    let client = replica.0.peers.members_over_new_connection(node);
+    let mut client = client.ok_or("its address is not known")?;
+    let request = wire::MemberStatusRequest {
+        envelope: replica.0.peers.envelope(node),
+        probe: Some(empty_probe(replica)),
+        ..wire::MemberStatusRequest::default()
+    };
+    let answer = client.standing(request).await;
+    answer
+        .map(drop)
+        .map_err(|status| replica.explain_error(node, status.message()))
+}
+
+fn empty_probe(replica: &Replica) -> wire::Probe {
+    wire::Probe {
+        address: replica.me().cluster_address.clone(),
+        ..wire::Probe::default()
+    }
 }
 
 /// The answer is small, so a probe tests only one direction with a large packet.

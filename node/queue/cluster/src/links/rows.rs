@@ -26,6 +26,8 @@ pub(crate) struct Rows {
 #[derive(Default)]
 struct Peer {
     link: Link,
+    /// Why no new connection can be opened, although the open ones work.
+    connect_failure: Option<String>,
     /// The newest row, and when it first came.
     row: Option<(wire::LinkRow, Instant)>,
 }
@@ -52,7 +54,7 @@ impl Peer {
             }
             _ if !is_first_hand && self.fresh_row().is_some() => return,
             // The node has restarted. Probes from the time when it was down say nothing about the link.
-            _ => self.link = Link::default(),
+            _ => (self.link, self.connect_failure) = (Link::default(), None),
         }
         self.row = Some((row, Instant::now()));
     }
@@ -84,6 +86,27 @@ impl Rows {
             })
         };
         self.peers.lock().iter().filter_map(broken).collect()
+    }
+
+    pub(super) fn set_connect_failure(&self, to: u64, failure: Option<String>) {
+        if let Some(peer) = self.peers.lock().get_mut(&to) {
+            peer.connect_failure = failure;
+        }
+    }
+
+    pub(super) fn has_connect_failure(&self, to: u64) -> bool {
+        let peers = self.peers.lock();
+        peers
+            .get(&to)
+            .is_some_and(|it| it.connect_failure.is_some())
+    }
+
+    pub(crate) fn connect_failures(&self) -> Vec<wire::ConnectFailure> {
+        let failure = |(to, peer): (&u64, &Peer)| {
+            let why = peer.connect_failure.clone()?;
+            Some(wire::ConnectFailure { to: *to, why })
+        };
+        self.peers.lock().iter().filter_map(failure).collect()
     }
 
     pub(super) fn next_serial(&self) -> u64 {

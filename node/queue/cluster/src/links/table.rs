@@ -5,13 +5,11 @@
 //! links from it count as good.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use holdfast_cluster_proto::{self as wire, Lack};
-use holdfast_mail::NodeId;
 
+use crate::NodeReport;
 use crate::raft::types::VoterSets;
-use crate::{NodeReport, RaftMember};
 
 /// The rows of the nodes that are known to run.
 #[derive(Debug)]
@@ -76,32 +74,33 @@ impl Table {
     /// Whether the node cannot lead, and others are known to be a quorum that can elect a leader without it.
     pub(crate) fn must_step_down(&self, node: u64, voters: &VoterSets) -> bool {
         !self.can_lead(node, voters) && {
-            let group = self.best_group(self.running(voters), &BTreeSet::len);
+            let talk = |one, other| self.talk(one, other);
+            let group = best_group(self.running(voters), &talk, &BTreeSet::len);
             is_quorum(voters, |other| group.contains(&other))
         }
     }
+}
 
-    /// The subset of `nodes` with the highest `score` in which all nodes talk with each other. Among equal groups the
-    /// one with the lower ids is chosen, so that all nodes choose the same.
-    pub(crate) fn best_group<W: Ord>(
-        &self,
-        nodes: BTreeSet<u64>,
-        score: &impl Fn(&BTreeSet<u64>) -> W,
-    ) -> BTreeSet<u64> {
-        let lacks_one = |node: &u64| nodes.iter().any(|other| !self.talk(*node, *other));
-        let Some(node) = nodes.iter().copied().find(lacks_one) else {
-            return nodes;
-        };
-        let best_of = |stays: &dyn Fn(&u64) -> bool| {
-            self.best_group(nodes.iter().copied().filter(stays).collect(), score)
-        };
-        let with = best_of(&|other| self.talk(node, *other));
-        let without = best_of(&|other| *other != node);
-        if score(&with) >= score(&without) {
-            with
-        } else {
-            without
-        }
+/// The subset of `nodes` with the highest `score` in which all nodes `talk` with each other. Among equal groups the one
+/// with the lower ids is chosen, so that all nodes choose the same.
+pub(crate) fn best_group<W: Ord>(
+    nodes: BTreeSet<u64>,
+    talk: &impl Fn(u64, u64) -> bool,
+    score: &impl Fn(&BTreeSet<u64>) -> W,
+) -> BTreeSet<u64> {
+    let lacks_one = |node: &u64| nodes.iter().any(|other| !talk(*node, *other));
+    let Some(node) = nodes.iter().copied().find(lacks_one) else {
+        return nodes;
+    };
+    let best_of = |stays: &dyn Fn(&u64) -> bool| {
+        best_group(nodes.iter().copied().filter(stays).collect(), talk, score)
+    };
+    let with = best_of(&|other| talk(node, *other));
+    let without = best_of(&|other| *other != node);
+    if score(&with) >= score(&without) {
+        with
+    } else {
+        without
     }
 }
 
@@ -109,80 +108,4 @@ pub(crate) fn is_quorum(voters: &VoterSets, counts: impl Fn(u64) -> bool) -> boo
     let is_majority =
         |set: &BTreeSet<u64>| set.iter().filter(|it| counts(**it)).count() > set.len() / 2;
     voters.iter().all(is_majority)
-}
-
-/// A link between two running nodes that does not carry mail. It is displayed as a sentence.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BrokenLink {
-    pub from: RaftMember,
-    pub to: RaftMember,
-    lack: Lack,
-}
-
-impl BrokenLink {
-    /// The node at the other end, if `node` is at one.
-    pub(crate) fn other_end(&self, node: NodeId) -> Option<NodeId> {
-        let ends = [(self.from.id, self.to.id), (self.to.id, self.from.id)];
-        ends.into_iter()
-            .find_map(|(one, other)| (one == node).then_some(other))
-    }
-
-    /// What is wrong with the link, as a stable keyword.
-    pub fn lack(&self) -> &'static str {
-        match self.lack {
-            Lack::Answers => "answers",
-            Lack::LargePackets => "large_packets",
-            Lack::Connections => "connections",
-            Lack::Speed => "speed",
-        }
-    }
-
-    /// What an operator does about the link.
-    pub fn fix(&self) -> String {
-        let (from, to) = (&self.from.name, &self.to.name);
-        match self.lack {
-            Lack::Answers => format!("allow TCP from {from} to the cluster port of {to}"),
-            Lack::LargePackets => format!("let packets of 1,280 bytes pass from {from} to {to}"),
-            Lack::Connections => format!("allow ten connections at a time from {from} to {to}"),
-            Lack::Speed => format!("check bandwidth and packet loss from {from} to {to}"),
-        }
-    }
-}
-
-impl fmt::Display for BrokenLink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} {} {}",
-            self.from.name,
-            words(self.lack),
-            self.to.name
-        )
-    }
-}
-
-/// The words between the names of the two nodes.
-pub(super) fn words(lack: Lack) -> &'static str {
-    match lack {
-        Lack::Answers => "cannot reach",
-        Lack::LargePackets => "cannot send large packets to",
-        Lack::Connections => "cannot open all its connections to",
-        Lack::Speed => "is too slow in sending to",
-    }
-}
-
-/// The broken links, without those to nodes that are down.
-pub fn broken_links(reports: &[NodeReport]) -> Vec<BrokenLink> {
-    let table = Table::from_reports(reports);
-    let running = reports
-        .iter()
-        .filter(|it| it.status.is_ok() || it.links.is_some());
-    let running: Vec<&RaftMember> = running.map(|report| &report.member).collect();
-    let pairs = (running.iter()).flat_map(|from| running.iter().map(move |to| (*from, *to)));
-    let broken = |(from, to): (&RaftMember, &RaftMember)| {
-        let lack = table.lack(from.id.0, to.id.0)?;
-        let (from, to) = (from.clone(), to.clone());
-        Some(BrokenLink { from, to, lack })
-    };
-    pairs.filter_map(broken).collect()
 }

@@ -15,7 +15,7 @@ use holdfast_cluster_proto as wire;
 use holdfast_cluster_proto::self_test::Outcome;
 use holdfast_mail::{NodeId, mutant};
 
-use crate::links::{BrokenLink, Table, broken_links};
+use crate::links::{BrokenLink, best_group, faulty_links};
 use crate::{NodeReport, RaftMember, Replica};
 
 /// A node that lacks more entries is behind, whatever it says. Nodes up to level 6 measure no time, and neither does a
@@ -114,8 +114,12 @@ impl Fitness {
                 group.len(),
             )
         };
-        let group = Table::from_reports(reports).best_group(answering.clone(), &score);
-        let links = broken_links(reports);
+        let links = faulty_links(reports);
+        let talk = |one, other| {
+            let is_between = |it: &BrokenLink| it.other_end(NodeId(one)) == Some(NodeId(other));
+            !links.iter().any(is_between)
+        };
+        let group = best_group(answering.clone(), &talk, &score);
         for (report, fitness) in &mut all {
             let node = report.member.id;
             let cuts_off =

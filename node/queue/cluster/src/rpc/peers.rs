@@ -9,7 +9,7 @@ use holdfast_cluster_proto::bodies_client::BodiesClient;
 use holdfast_cluster_proto::members_client::MembersClient;
 use holdfast_cluster_proto::raft_client::RaftClient;
 use holdfast_net::between_nodes::Statistics;
-use holdfast_net::grpc::counted_channel;
+use holdfast_net::grpc::{self, counted_channel};
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::tls::ClusterClient;
 use parking_lot::Mutex;
@@ -86,10 +86,7 @@ impl Peers {
         {
             return Some(known.channel.clone());
         }
-        let name = holdfast_net::authority::node_name(
-            holdfast_mail::NodeId(node),
-            self.identity.cluster_id,
-        );
+        let name = self.name_in_certificate(node);
         let _entered = self.runtime.enter();
         let statistics = Statistics::default();
         let channel = counted_channel(
@@ -108,6 +105,20 @@ impl Peers {
         Some(channel)
     }
 
+    /// A client whose connection opens as after a restart, and closes when the client is dropped.
+    pub(crate) fn members_over_new_connection(&self, node: u64) -> Option<MembersClient<Channel>> {
+        let address = self.addresses.for_node(node)?;
+        let name = self.name_in_certificate(node);
+        let client = self.client.without_resumption();
+        let _entered = self.runtime.enter();
+        let channel = grpc::channel(&address, &name, &client, &self.finder);
+        Some(MembersClient::new(channel))
+    }
+
+    fn name_in_certificate(&self, node: u64) -> String {
+        holdfast_net::authority::node_name(holdfast_mail::NodeId(node), self.identity.cluster_id)
+    }
+
     pub(crate) fn statistics(&self, node: u64, purpose: Purpose) -> Statistics {
         let channels = self.channels.lock();
         let connection = channels.get(&(node, purpose));
@@ -116,7 +127,7 @@ impl Peers {
             .unwrap_or_default()
     }
 
-    /// Of a million packets to `node`, how many the kernel has lately sent again. Only the connections without mail
+    /// Of a million packets to `node`, how many were lately lost. Only the connections without mail
     /// count, because a large transfer loses packets on any line when it finds the line's speed.
     pub(crate) fn lost_per_million(&self, node: u64) -> Option<u32> {
         let segments = |purpose| self.statistics(node, purpose).segments();

@@ -1,5 +1,6 @@
-//! Reports on which a node may be stopped. An ordinary report rests on a self-test that is up to half a minute old, and
-//! counts a link as good until probes have failed for some seconds. Here the nodes try both anew before they answer.
+//! Reports on which a node may be stopped. An ordinary report rests on a self-test that is up to half a minute old, on
+//! a new connection that is up to a minute old, and counts a link as good until probes have failed for some seconds. Here
+//! the nodes repeat all three tests before they answer.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +9,7 @@ use holdfast_cluster_proto as wire;
 use holdfast_mail::{NodeId, mutant};
 
 use crate::acceptor::self_test::NEW_TEST_TIME_MAX;
+use crate::links::new_connections;
 use crate::links::probe::try_link;
 use crate::{NodeReport, Replica};
 
@@ -63,10 +65,11 @@ impl Replica {
         let seems_good = |to: &u64| *to != me && table.lack(me, *to).is_none();
         let links = request.test_links.iter().copied().filter(seems_good);
         let links = links.map(|to| async move {
-            let lack = try_link(self, to, NEW_TEST_TIME_MAX).await?.into();
+            let probing = try_link(self, to, NEW_TEST_TIME_MAX);
+            let (lack, ()) = join(probing, new_connections::test(self, to)).await;
             Some(wire::BrokenLink {
                 to,
-                lack,
+                lack: lack?.into(),
                 process: 0,
             })
         });

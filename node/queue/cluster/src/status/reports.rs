@@ -78,6 +78,7 @@ impl Replica {
         status.disk_tight = self.0.disk_space.is_tight();
         status.process = self.0.peers.process;
         status.link_rows = vec![self.link_row()];
+        status.connect_failures = self.0.links.connect_failures();
         status.cut_off = self.is_cut_off();
         status.self_test = Some(self.self_test_report(None));
         status.diverged_peers = self.0.links.diverged();
@@ -279,13 +280,18 @@ impl Replica {
                 }
                 Err(self.explain_error(node, status.message()))
             }
-            Err(_) => Err(format!("no answer within {} s", limit.as_secs())),
+            Err(_) => Err(
+                match self.0.peers.statistics(node, purpose).connect_failure() {
+                    Some(why) => self.explain_error(node, &why),
+                    None => format!("no answer within {} s", limit.as_secs()),
+                },
+            ),
         }
     }
 
     /// Explains why a node does not answer. If rustls reports a certificate for another name, another node listens at
     /// the address.
-    fn explain_error(&self, node: u64, why: &str) -> String {
+    pub(crate) fn explain_error(&self, node: u64, why: &str) -> String {
         let mut members = self.members().into_iter();
         match members.find(|member| member.id.0 == node) {
             Some(member) if why.contains("not valid for name") => format!(
@@ -299,8 +305,12 @@ impl Replica {
 
 /// Shortens a status to fit into a small packet. This is safe: a node that lists fewer missing bodies than it counts is
 /// assumed to lack any body.
-fn without_lists(status: wire::MemberStatus) -> wire::MemberStatus {
+fn without_lists(mut status: wire::MemberStatus) -> wire::MemberStatus {
+    for failure in &mut status.connect_failures {
+        failure.why.clear();
+    }
     wire::MemberStatus {
+        dead_mx_addresses: Vec::new(),
         missing: Vec::new(),
         unreadable: Vec::new(),
         tries: Vec::new(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_mail::NodeId;
 use parking_lot::Mutex;
-use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::{Resumption, WantsClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::server::{Acceptor, ParsedCertificate, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
@@ -175,6 +175,14 @@ impl ClusterClient {
 
     pub fn config(&self) -> Arc<ClientConfig> {
         self.0.load_full()
+    }
+
+    /// The present settings, for a full handshake as after a restart. A resumed session verifies no certificate.
+    #[must_use]
+    pub fn without_resumption(&self) -> Self {
+        let mut config = ClientConfig::clone(&self.config());
+        config.resumption = Resumption::disabled();
+        Self(Arc::new(ArcSwap::from_pointee(config)))
     }
 }
 

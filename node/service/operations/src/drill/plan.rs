@@ -52,7 +52,7 @@ pub fn make<'a>(
 ) -> BoxFuture<'a, Result<DrillPlan, Error>> {
     Box::pin(async move {
         let reports = cluster.fresh_reports(None).await;
-        if let Some(link) = holdfast_cluster::broken_links(&reports).first() {
+        if let Some(link) = holdfast_cluster::faulty_links(&reports).first() {
             let why = format!("{link}: with a bad link, a drill would risk the quorum");
             return Err(Error::conflict(why).operator_fix(link.fix()));
         }

@@ -38,7 +38,7 @@ kinds! {
     NODE_ADDRESSES = "node_addresses", "", "";
     /// A node runs another version than before.
     NODE_VERSION = "node_version", "", "";
-    /// Two nodes run, but the link from one to the other does not carry mail.
+    /// Two nodes run, but the link from one to the other carries no mail, or allows no new connection.
     LINK_BROKEN = "link_broken", "link_works", "HoldfastLinkBroken";
     /// A node lacks copies of messages, and is fetching them.
     COPIES_MISSING = "copies_missing", "copies_complete", "HoldfastCopiesMissing";

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::membership::{self, Fitness, Unfit, fails_self_test};
-use holdfast_cluster::{BrokenLink, NodeReport, broken_links, now};
+use holdfast_cluster::{BrokenLink, NodeReport, broken_links, faulty_links, now};
 use holdfast_context::Cluster;
 use holdfast_ledger::KvError;
 use holdfast_mail::{NodeId, Timestamp};
@@ -18,7 +18,7 @@ pub(crate) fn statuses(
     consensus: Consensus,
 ) -> Result<Vec<report::NodeStatus>, KvError> {
     let members = cluster.members();
-    let links = broken_links(reports);
+    let links = faulty_links(reports);
     let Consensus {
         leader,
         quorum,

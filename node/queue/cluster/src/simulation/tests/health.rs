@@ -239,3 +239,39 @@ impl Mail {
         }
     }
 }
+
+#[test]
+fn a_link_that_allows_no_new_connection_blocks_a_stop_that_needs_it_and_stops_no_mail() {
+    let template = template();
+    let mut simulation = Simulation::without_work(&template, 3);
+    let [leader, one, other] = simulation.roles(&template);
+    let node = |host: usize| template.identities[host].node_id;
+    let terms =
+        |it: &Simulation| [leader, one, other].map(|host| it.replica(host).unwrap().status().term);
+    simulation.idle(5_000);
+    let terms_before = terms(&simulation);
+
+    simulation.switch.pass_only_open(one, other);
+    assert!(!simulation.may_stop(leader, node(leader)));
+    assert!(simulation.may_stop(leader, node(other)));
+    simulation.switch.heal();
+    assert!(simulation.may_stop(leader, node(leader)));
+
+    // No command asks for a test here.
+    for (from, to) in [
+        (leader, one),
+        (leader, other),
+        (one, leader),
+        (other, leader),
+    ] {
+        simulation.switch.pass_only_open(from, to);
+    }
+    simulation.idle(NOTICED_MS + 15_000);
+    assert!(!simulation.is_called_healthy());
+    assert!((0..HOSTS).all(|host| simulation.accepts(host)));
+    assert_eq!(terms(&simulation), terms_before);
+    simulation.switch.heal();
+    simulation.idle(12_000);
+    assert!(simulation.is_called_healthy());
+    simulation.ends_well();
+}
