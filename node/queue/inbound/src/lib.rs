@@ -249,16 +249,12 @@ struct Port {
     closing: watch::Receiver<bool>,
 }
 
-impl ConnectionHandler for Port {
-    fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>> {
+impl Port {
+    /// The error is the reply to a client that is not served.
+    fn enter(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>> {
         let Shared {
             cluster, counters, ..
         } = &*self.shared;
-        // In a drill, this node looks like a host that is down.
-        if cluster.fault_injector().is_dead() {
-            return Err(Vec::new());
-        }
-        counters.connections.inc();
         // If the state cannot be read, the session reports the error.
         if query::is_rehearsal(&cluster.view()).unwrap_or(false) {
             let text =
@@ -287,6 +283,23 @@ impl ConnectionHandler for Port {
             });
             let text = format!("{why}; try again later or at another of our mail exchangers");
             rejection(7, 0, &text)
+        })
+    }
+}
+
+impl ConnectionHandler for Port {
+    fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>> {
+        let Shared {
+            cluster, counters, ..
+        } = &*self.shared;
+        // In a drill, this node looks like a host that is down.
+        if cluster.fault_injector().is_dead() {
+            return Err(Vec::new());
+        }
+        let admitted = self.enter(client);
+        // A session that is served counts itself (`transaction/arrival.rs`).
+        admitted.inspect_err(|_| {
+            counters.connections.inc();
         })
     }
 
@@ -347,6 +360,7 @@ async fn session(
         secure: is_tls,
         ..server::Options::new(&options.name, options.message_bytes_max, !is_tls)
     });
+    let mut transaction = Transaction::new(shared, options, client, stopped.clone());
     let stream = if is_tls {
         match Stream::secured(stream, &options.tls).await {
             Ok(stream) => stream,
@@ -358,11 +372,6 @@ async fn session(
     } else {
         stream.into()
     };
-    shared.cluster.note(TraceEvent {
-        client: client.to_string(),
-        ..trace_event("connected")
-    });
-    let mut transaction = Transaction::new(shared, options, client, stopped.clone());
     let tls = Some(options.tls.clone());
     match serve(stream, session, tls, &mut transaction, stopped).await {
         Ok(_) => transaction.ended("the client left"),

@@ -3,6 +3,7 @@
 //! | file | commands |
 //! |---|---|
 //! | `mod.rs` | MAIL; the others are handed on |
+//! | `arrival.rs` | EHLO: is the session counted? |
 //! | `recipient.rs` | RCPT: who gets mail here |
 //! | `content.rs` | DATA and BDAT: the content is stored while it arrives |
 //! | `sender.rs` | the end of the content: is the sender forged? |
@@ -18,6 +19,7 @@
 
 mod acceptance;
 mod account;
+mod arrival;
 mod client_name;
 mod content;
 mod filters;
@@ -51,6 +53,7 @@ use super::{Options, Shared, etrn};
 use crate::filters::session::SessionFilters;
 use crate::pass_through::PrimarySession;
 use crate::submission::{Authorized, LoginCheck};
+use arrival::SessionArrival;
 use content::Content;
 use rejection::RejectedMail;
 
@@ -70,6 +73,7 @@ pub(super) struct Transaction<'a> {
     shared: &'a Shared,
     options: &'a Options,
     client: IpAddr,
+    arrival: SessionArrival<'a>,
     client_name: client_name::ClientName,
     /// True while the node stops, or is drained.
     closing: watch::Receiver<bool>,
@@ -114,6 +118,7 @@ impl<'a> Transaction<'a> {
             shared,
             options,
             client,
+            arrival: SessionArrival::new(shared, client),
             client_name: client_name::ClientName::default(),
             closing,
             account: None,
@@ -222,7 +227,12 @@ impl SessionHandler for Transaction<'_> {
         self.reason = Some("state");
     }
 
+    fn waits(&mut self, helo: &str) {
+        self.arrival.note_helo(helo);
+    }
+
     async fn ask(&mut self, question: Question, session: &Session) -> Option<Reply> {
+        self.arrival.record();
         self.reason = None;
         match question {
             Question::Mail(mail) => {
@@ -260,6 +270,7 @@ impl SessionHandler for Transaction<'_> {
     }
 
     fn rejected(&mut self, reply: &Reply, named: Option<Named>) {
+        self.arrival.record();
         self.record_rejection(reply, named);
     }
 
