@@ -254,6 +254,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot accept mail, and answers 451: {{ $labels.reason }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNotAccepting.md
+      - alert: HoldfastPortUnreachable
+        # The node has waited ten minutes already.
+        expr: holdfast_port_25_unreachable == 1
+        labels:
+          severity: critical
+          cause: cluster
+        annotations:
+          summary: "No other node reaches port 25 of {{ $labels.instance }}, so senders probably do not either"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastPortUnreachable.md
       - alert: HoldfastTurnedAway
         expr: rate(holdfast_mail_turned_away_total[5m]) > 0.1
         for: 10m

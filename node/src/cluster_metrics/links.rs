@@ -21,6 +21,11 @@ impl Page<'_, '_> {
             "peer",
             cluster.own_links().into_iter().map(as_number),
         )?;
+        self.gauge(
+            "port_25_unreachable",
+            "1 while the other nodes have not reached this node's port 25 for ten minutes",
+            f64::from(cluster.activity().port_25_faults().is_unreachable),
+        )?;
         let differing = measured.census.iter().flat_map(|it| it.differing.clone());
         self.labelled(
             "state_differs",

@@ -173,6 +173,9 @@ impl Node {
         services.start(Stage::Cluster, "readiness", Off, |stop| {
             readiness::run(cluster.clone(), stop)
         });
+        services.start(Stage::Cluster, "port 25", Off, |stop| {
+            readiness::inbound::run(cluster.clone(), stop)
+        });
         services.start(Stage::Cluster, "alarms", Off, |stop| {
             holdfast_reports::alarms::run(cluster.clone(), stop)
         });

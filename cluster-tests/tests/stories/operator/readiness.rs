@@ -36,7 +36,9 @@ fn the_daily_check_finds_what_has_gone_bad_and_sends_no_mail() {
         let options = ["--dns", &dns, "--relay", &via];
         // The nodes' names are in this domain, so it has their postmaster.
         let mut sandbox = Sandbox::start_with(3, "holdfast.test", primary.address(), &options);
-        // A private primary shows nothing about port 25, unless the operator names it.
+        // With a relay and a private primary, the nodes need no outgoing port 25. A primary by MX records would.
+        assert_eq!(verdicts(&sandbox, &[]), ["good"; 3]);
+        sandbox.must("n1", &["domain", "add", "other.test", "--primary", "mx"]);
         assert_eq!(verdicts(&sandbox, &[]), ["not_tried", "good", "good"]);
         let named = ["--server", "127.0.0.25"];
         assert_eq!(verdicts(&sandbox, &named), ["good"; 3]);

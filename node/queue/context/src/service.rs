@@ -83,7 +83,8 @@ impl Cluster {
             let its = reports.iter().find(|report| report.member.id == member.id);
             let status = its.and_then(|report| report.status.as_ref().ok());
             status.is_some_and(|it| {
-                !(it.drained || it.closed || it.disk_low || it.cut_off || fails_self_test(it))
+                let is_closed = it.closed || it.port_25_unreachable;
+                !(it.drained || is_closed || it.disk_low || it.cut_off || fails_self_test(it))
             })
         };
         let live: Vec<Member> = self.members().into_iter().filter(takes_mail).collect();

@@ -75,7 +75,9 @@ fn unfit(all: &[report::NodeStatus]) -> impl Iterator<Item = Finding> {
     all.iter()
         .filter(|node| node.reachable && !node.bad_link)
         .filter_map(|node| {
+            // The subject `inbound` has that fault.
             let fault = node::faults(node)
+                .filter(|it| **it != node::PORT_UNREACHABLE)
                 .find(|it| it.gravity >= Gravity::Degraded && it.alert.is_some())?;
             Some(Spare.fault(&node.name, fault.text(node, all), see_runbook(fault.alert?)))
         })
@@ -113,6 +115,7 @@ fn spare(status: &report::StatusReply) -> Finding {
 fn reported(finding: Finding) -> report::ReadinessFinding {
     let verdict = match finding.verdict {
         Verdict::Good => readiness_finding::Verdict::Good,
+        Verdict::Warning { .. } => readiness_finding::Verdict::Warning,
         Verdict::Fault { .. } => readiness_finding::Verdict::Fault,
         Verdict::NotTried { .. } => readiness_finding::Verdict::NotTried,
     };

@@ -35,10 +35,17 @@ struct Page {
     end: Act,
 }
 
-const PAGES: [Page; 37] = [
+const PAGES: [Page; 38] = [
     // The nodes of this sandbox share one network. So this page drains a node whose links work.
     Page {
         name: "HoldfastLinkBroken",
+        begin: acts::nothing,
+        before: &[],
+        end: acts::it_takes_mail,
+    },
+    // `release/firewalls.rs` closes the port, and opens it again.
+    Page {
+        name: "HoldfastPortUnreachable",
         begin: acts::nothing,
         before: &[],
         end: acts::it_takes_mail,

@@ -31,7 +31,7 @@ pub(crate) async fn cluster_dns(
     let spf::Records {
         published,
         mut findings,
-    } = spf::records(cluster.resolver(), &nodes).await;
+    } = spf::records(&cluster, &nodes).await;
     // Without a fix, a finding is about another's zone.
     let is_done =
         |verdict: &Verdict| matches!(verdict, Verdict::Good | Verdict::NotTried { fix: None });

@@ -34,19 +34,29 @@ pub(super) async fn run(
     Ok(Exit::of_check(is_ready(&findings)))
 }
 
-/// What was not tried is not known to work. The one exception has no fix: only a relay's owner can check its SPF.
+/// What was not tried is not known to work. The exceptions are what no node can test: a relay's SPF, which has no fix, and
+/// an incoming port 25 that the other nodes cannot try.
 fn is_ready(findings: &[ReadinessFinding]) -> bool {
     let is_settled = |finding: &ReadinessFinding| match finding.verdict() {
-        Verdict::Good => true,
+        Verdict::Good | Verdict::Warning => true,
         Verdict::Fault => false,
-        Verdict::NotTried => finding.subject == Subject::Spf.word() && finding.fix.is_empty(),
+        Verdict::NotTried => {
+            is_untested_port(finding)
+                || finding.subject == Subject::Spf.word() && finding.fix.is_empty()
+        }
     };
     !findings.is_empty() && findings.iter().all(is_settled)
+}
+
+fn is_untested_port(finding: &ReadinessFinding) -> bool {
+    let is_about_a_node = finding.subject == Subject::Inbound.word() && !finding.of.is_empty();
+    is_about_a_node && finding.verdict() == Verdict::NotTried
 }
 
 fn word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Good => "good",
+        Verdict::Warning => "warning",
         Verdict::Fault => "fault",
         Verdict::NotTried => "not_tried",
     }
@@ -65,10 +75,14 @@ fn as_json(findings: &[ReadinessFinding]) -> Value {
     json!({"good": is_ready(findings), "findings": Vec::from_iter(each)})
 }
 
-/// Faults come first, then what was not tried, and last one line for all that is good. Findings with the same fix share it.
+/// Faults come first, then warnings and what was not tried, and last one line for all that is good. Findings with the same fix share it.
 fn as_text(findings: &[ReadinessFinding]) -> String {
     let with = |verdict| findings.iter().filter(move |it| it.verdict() == verdict);
-    let left = Vec::from_iter(with(Verdict::Fault).chain(with(Verdict::NotTried)));
+    let left = Vec::from_iter(
+        [Verdict::Fault, Verdict::Warning, Verdict::NotTried]
+            .into_iter()
+            .flat_map(with),
+    );
     let mut lines = Vec::new();
     for alike in left.chunk_by(|a, b| (a.verdict, &a.fix) == (b.verdict, &b.fix)) {
         lines.extend(alike.iter().map(|it| line(it)));
@@ -93,7 +107,13 @@ fn line(finding: &ReadinessFinding) -> String {
 
 fn summary(findings: &[ReadinessFinding]) -> String {
     let count = |verdict: Verdict| findings.iter().filter(|it| it.verdict() == verdict).count();
+    let untested = findings.iter().filter(|it| is_untested_port(it));
+    let untested = Vec::from_iter(untested.map(|it| plain(&it.of))).join(", ");
     match (count(Verdict::Fault), count(Verdict::NotTried)) {
+        _ if is_ready(findings) && !untested.is_empty() => format!(
+            "Ready, but it is untested whether senders reach port 25 of {untested}. Test that from another network: \
+             swaks --server MX-NAME --quit-after banner"
+        ),
         _ if is_ready(findings) => "Ready: all that the nodes can try is good.".to_owned(),
         (0, untried) => format!("Not known to be ready: no fault, {untried} not tried."),
         (faults, untried) => {
@@ -106,6 +126,27 @@ fn summary(findings: &[ReadinessFinding]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ready_says_which_ports_are_untested_and_a_warning_does_not_prevent_it() {
+        let inbound = |(of, verdict): (&str, Verdict)| ReadinessFinding {
+            subject: "inbound".into(),
+            of: of.into(),
+            verdict: verdict.into(),
+            ..ReadinessFinding::default()
+        };
+        let text = as_text(&[("n1", Verdict::Warning), ("n2", Verdict::NotTried)].map(inbound));
+        let ready = "Ready, but it is untested whether senders reach port 25 of n2. Test that";
+        assert!(
+            text.starts_with("warning    inbound") && text.contains(ready),
+            "{text}"
+        );
+        assert!(!is_ready(&[inbound(("n1", Verdict::Fault))]));
+        assert!(
+            !is_ready(&[inbound(("", Verdict::NotTried))]),
+            "the check did not run"
+        );
+    }
 
     #[test]
     fn a_cluster_is_ready_only_if_all_was_tried_and_is_good() {

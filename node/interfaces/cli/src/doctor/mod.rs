@@ -35,7 +35,7 @@ const EXAMPLES: &str = r#"Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Doctor {
-    /// Try the whole cluster instead, and list what is left to do: links, spare nodes, outgoing port 25, DNS, certificate, portal, postmaster,
+    /// Try the whole cluster instead, and list what is left to do: links, spare nodes, port 25, DNS, certificate, portal, postmaster,
     /// notices, domains, quotas, backup and drill. It sends no mail (exit 3 on a fault, or if something could not be tried)
     #[arg(long)]
     cluster: bool,

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_admin_proto::{Incident, NodeStatus, StatusReply};
-use holdfast_reports::faults::node::{self, CLOCK_WRONG, DIVERGED};
+use holdfast_reports::faults::node::{self, CLOCK_WRONG, DEAD_ADDRESS, DIVERGED, PORT_UNREACHABLE};
 use holdfast_reports::faults::{Gravity, cluster, see_runbook};
 use holdfast_reports::status::{blocked, bounces};
 
@@ -50,6 +50,7 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
             }
             let links = status.nodes.iter().flat_map(|node| &node.broken_links);
             checks.extend(links.map(|it| Check::fault("link", it.text.clone(), it.fix.clone())));
+            checks.extend(status.nodes.iter().filter_map(port_25));
             checks.extend(status.incidents.iter().filter_map(incident));
             checks.extend(blocked_nodes(&status.nodes));
             checks
@@ -68,6 +69,16 @@ fn judge_cluster(status: &StatusReply) -> Check {
     } else {
         Check::ok("node", found)
     }
+}
+
+/// What the other nodes have found at a node's port 25, if that is not good.
+fn port_25(node: &NodeStatus) -> Option<Check> {
+    let fault = node::faults(node).find(|it| [&PORT_UNREACHABLE, &DEAD_ADDRESS].contains(it))?;
+    let (found, fix) = (fault.text(node, &[]), see_runbook(fault.alert?));
+    Some(match fault.gravity {
+        Gravity::Warning => Check::warn("port", found, fix),
+        _ => Check::fault("port", found, fix),
+    })
 }
 
 fn incident(incident: &Incident) -> Option<Check> {
@@ -143,7 +154,8 @@ fn judge_peer(node: &NodeStatus) -> Check {
             format!("synchronize the clocks of this machine and of {name} by NTP"),
         );
     }
-    let mut faults = node::faults(node).filter(|it| it.gravity >= Gravity::Degraded);
+    let mut faults =
+        node::faults(node).filter(|it| it.gravity >= Gravity::Degraded && **it != PORT_UNREACHABLE);
     match faults.find_map(|it| Some((it, it.alert?))) {
         Some((fault, alert)) => Check::warn("peer", fault.text(node, &[]), see_runbook(alert)),
         None => Check::ok("peer", found),

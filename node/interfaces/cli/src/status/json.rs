@@ -79,6 +79,8 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
             "held": node.held,
             "disk_low": node.disk_low,
             "takes_mail": takes_mail(node),
+            "port_25_unreachable": node.port_25_unreachable,
+            "dead_mx_addresses": node.dead_mx_addresses,
             "self_test_failed": node.self_test_failed,
             "diverged": node.diverged,
             "accepted": node.accepted,

@@ -53,11 +53,20 @@ struct Attempts {
     why: String,
 }
 
+/// What the other nodes have found at this node's port 25 (`operations/src/readiness/inbound/`).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Port25Faults {
+    pub is_unreachable: bool,
+    /// The addresses of the node's MX name that do not answer.
+    pub dead_addresses: Vec<String>,
+}
+
 #[derive(Default)]
 pub struct Activity {
     accepted: AtomicU64,
     delivered: AtomicU64,
     closed: AtomicBool,
+    port_25: Mutex<Port25Faults>,
     tries: Mutex<BTreeMap<Domain, Attempts>>,
     bounced: Mutex<BTreeMap<Bounced, u64>>,
     /// How many messages of a domain expired, and when that happened last.
@@ -88,6 +97,14 @@ impl Activity {
 
     pub fn close(&self, closed: bool) {
         self.closed.store(closed, Ordering::Relaxed);
+    }
+
+    pub fn port_25_faults(&self) -> Port25Faults {
+        self.port_25.lock().clone()
+    }
+
+    pub fn set_port_25_faults(&self, faults: Port25Faults) {
+        *self.port_25.lock() = faults;
     }
 
     /// Notes when the domain is tried next. `None` if it is tried now, or by another node.
@@ -163,6 +180,9 @@ impl Activity {
             held: query::total(view).map_or(0, |total| total.messages),
         });
         status.closed = self.is_closed();
+        let port_25 = self.port_25_faults();
+        status.port_25_unreachable = port_25.is_unreachable;
+        status.dead_mx_addresses = port_25.dead_addresses;
         status.blocked = self.blocked.list();
         if asked.with_tries {
             let of = |(domain, tried): (&Domain, &Attempts)| wire::Try {

@@ -235,7 +235,7 @@ fn check_in_service(evidence: &Evidence, found: &mut Vec<Finding>) {
     let is_out = |node: &&str| evidence.out_of_service.iter().any(|it| same(it, node));
     for node in named.iter().copied().filter(is_out) {
         found.push(Finding::warning(
-            format!("our own {node} is down, drained or full: senders must try another MX host"),
+            format!("our own {node} is down, unreachable, drained or full: senders must try another MX host"),
             "see `holdfast status`",
         ));
     }

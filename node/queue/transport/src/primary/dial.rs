@@ -164,6 +164,14 @@ impl NoSession {
         self.subject().is_some()
     }
 
+    /// A connection to port 25 got no answer at all, as when this node's hoster blocks that port.
+    pub fn may_be_blocked_port_25(&self) -> bool {
+        let Self::Unavailable(why @ Unavailable::Connect { address, .. }) = self else {
+            return false;
+        };
+        address.port() == holdfast_smtp::PORT && why.how() != Unreached::Refused
+    }
+
     /// This machine has no route for the address's family.
     pub(super) fn is_without_route(&self) -> bool {
         let Self::Unavailable(Unavailable::Connect { why, .. }) = self else {

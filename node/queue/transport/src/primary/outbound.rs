@@ -12,21 +12,26 @@ use holdfast_mail::Domain;
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_net::dns::Addresses;
 use holdfast_smtp::PORT;
+use holdfast_smtp::client::Closed;
 use holdfast_system::spawn;
 use tokio::time::timeout;
 
 use super::dial::{CONNECT_TIMEOUT, NoSession, Target, dial};
 use super::hosts::Host;
+use super::own_nodes::is_greeting_of_ours;
 use super::relay::Relay;
 use super::reversed::ReversedConnections;
 use super::target::{Destination, Purpose};
-use crate::smtp_io::client::{Dialing, Security, Unavailable};
+use crate::smtp_io::client::{self, Dialing, Security, Unavailable};
 
 /// How long each function here takes at most.
 pub const TIME_MAX: Duration = Duration::from_secs(25);
 
 /// Some servers delay their greeting on purpose.
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(15);
+
+/// A node greets at once. A load balancer in front of it may take a moment.
+const BANNER_WAIT_MAX: Duration = Duration::from_secs(7);
 
 /// Addresses of each family that are tried.
 const ADDRESSES_MAX: usize = 2;
@@ -49,16 +54,71 @@ pub fn try_relay(cluster: &Cluster, relay: Relay) -> BoxFuture<'_, Trial> {
     Box::pin(async move { limited(relay.host.clone(), session(cluster, relay)).await })
 }
 
+/// What port 25 of an address has said.
+#[derive(Debug)]
+pub enum Banner {
+    /// The greeting of a node of this cluster.
+    Ours,
+    /// Another greeting, or a refusal.
+    Other(String),
+    /// Why there is none.
+    Missing(String),
+}
+
+/// Reads the greeting at an address of `host`, and ends the session after EHLO.
+pub fn read_banner<'a>(cluster: &'a Cluster, host: &'a str, ip: IpAddr) -> BoxFuture<'a, Banner> {
+    Box::pin(async move {
+        let dialing = Dialing {
+            security: Security::ClearText,
+            ..Dialing::new(&cluster.me().smtp_name, CONNECT_TIMEOUT, BANNER_WAIT_MAX)
+        };
+        match client::open(&dialing, (ip, PORT).into(), host).await {
+            Ok(connection) => {
+                let banner = connection.greeting().to_owned();
+                spawn(connection.quit());
+                if is_greeting_of_ours(&cluster.members(), &banner) {
+                    Banner::Ours
+                } else {
+                    Banner::Other(format!("another server greets: {banner}"))
+                }
+            }
+            Err(why) => match silence(&why) {
+                Some(why) => Banner::Missing(why),
+                None => Banner::Other(match why {
+                    Unavailable::Session {
+                        why: Closed::Busy(reply),
+                        ..
+                    } => reply,
+                    _ => "the server does not speak SMTP".to_owned(),
+                }),
+            },
+        }
+    })
+}
+
+/// Why the server has sent nothing. `None`: it has sent something.
+fn silence(why: &Unavailable) -> Option<String> {
+    match why {
+        Unavailable::Connect { why, .. } => Some(why.kind().to_string()),
+        Unavailable::Session { why, .. } if why.is_before_greeting() => {
+            Some("no greeting".to_owned())
+        }
+        _ => None,
+    }
+}
+
 async fn limited(host: String, trying: impl Future<Output = TrialResult>) -> Trial {
     let tried = timeout(TIME_MAX, Box::pin(trying)).await;
     let tried = tried.unwrap_or_else(|_| Err(not_tried("there was no result in time")));
     let is_public_port_25 = matches!(&tried, Ok(it) if it.port() == PORT && is_public(it.ip()));
+    let is_ipv6 = tried.as_ref().is_ok_and(SocketAddr::is_ipv6);
     let (outcome, why) = tried.err().unwrap_or((Outcome::Answered, String::new()));
     Trial {
         host,
         outcome: outcome.into(),
         why,
         is_public_port_25,
+        is_ipv6,
     }
 }
 
@@ -122,15 +182,10 @@ async fn any_answer(cluster: &Cluster, host: &str, port: u16, private: bool) -> 
         };
         has_ipv4 |= ip.is_ipv4() && !why.is_without_route();
         failure = match why {
-            NoSession::Unavailable(Unavailable::Connect { why, .. }) => {
-                (Outcome::Failed, why.kind().to_string())
-            }
-            NoSession::Unavailable(Unavailable::Session { why, .. })
-                if why.is_before_greeting() =>
-            {
-                (Outcome::Failed, "no greeting".to_owned())
-            }
-            NoSession::Unavailable(answer) => return Ok(answer.address()),
+            NoSession::Unavailable(why) => match silence(&why) {
+                Some(why) => (Outcome::Failed, why),
+                None => return Ok(why.address()),
+            },
             NoSession::Ourselves { .. } => not_tried("it is a node of this cluster"),
             NoSession::Private { .. } => not_tried("it has a private address"),
             other => not_tried(other),

@@ -83,6 +83,11 @@ pub(super) fn is_name_of_ours(nodes: &[Member], host: &str) -> bool {
     nodes.iter().any(|member| has_name(&names(member), host))
 }
 
+pub(super) fn is_greeting_of_ours(nodes: &[Member], text: &str) -> bool {
+    let greetings = Vec::from_iter(nodes.iter().map(|it| greeting(&it.smtp_name)));
+    has_name(&greetings, text)
+}
+
 fn has_name(names: &[String], host: &str) -> bool {
     let host = ascii(host);
     names.iter().any(|name| name.eq_ignore_ascii_case(&host))

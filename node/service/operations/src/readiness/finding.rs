@@ -8,6 +8,9 @@ use std::fmt;
 pub enum Subject {
     Links,
     Spare,
+    /// Incoming port 25.
+    Inbound,
+    /// Outgoing port 25.
     #[strum(serialize = "port-25")]
     Port25,
     Relay,
@@ -30,8 +33,16 @@ pub enum Subject {
 #[strum(serialize_all = "snake_case")]
 pub enum Verdict {
     Good,
-    Fault { fix: String },
-    NotTried { fix: Option<String> },
+    /// The cluster can be ready with it.
+    Warning {
+        fix: String,
+    },
+    Fault {
+        fix: String,
+    },
+    NotTried {
+        fix: Option<String>,
+    },
 }
 
 /// A fault is stored, and an erasure does not search it. So a fault names customers only in `examples`.
@@ -75,6 +86,18 @@ impl Subject {
         }
     }
 
+    pub fn warning(
+        self,
+        of: impl Into<String>,
+        found: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Finding {
+        Finding {
+            verdict: Verdict::Warning { fix: fix.into() },
+            ..self.good(of, found)
+        }
+    }
+
     pub fn not_tried(self, of: impl Into<String>, why: impl Into<String>) -> Finding {
         Finding {
             verdict: Verdict::NotTried { fix: None },
@@ -91,7 +114,7 @@ impl Verdict {
     pub fn fix(&self) -> Option<&str> {
         match self {
             Self::Good => None,
-            Self::Fault { fix } => Some(fix),
+            Self::Warning { fix } | Self::Fault { fix } => Some(fix),
             Self::NotTried { fix } => fix.as_deref(),
         }
     }

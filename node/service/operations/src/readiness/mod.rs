@@ -6,6 +6,8 @@
 mod certificate;
 mod domains;
 mod finding;
+pub mod inbound;
+pub(crate) mod mx_hosts;
 pub mod names;
 mod port_25;
 mod postmaster;
@@ -36,6 +38,8 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(40);
 /// Lets this node take part in checks, its own and those of other nodes.
 pub fn answer_others(cluster: &Cluster, this: ThisNode) {
     setup::answer_others(cluster, this);
+    inbound::answer_others(cluster);
+    mx_hosts::answer_others(cluster);
     port_25::answer_others(cluster);
 }
 
@@ -47,8 +51,8 @@ pub fn check<'a>(
 ) -> BoxFuture<'a, Result<Vec<Finding>, Error>> {
     Box::pin(async move {
         use Subject::{
-            Address, Backup, Certificate, Domains, Drill, Notices, Port25, Postmaster, Ptr, Quota,
-            Spf, Tlsa,
+            Address, Backup, Certificate, Domains, Drill, Inbound, Notices, Port25, Postmaster,
+            Ptr, Quota, Spf, Tlsa,
         };
         let obstacle = if query::is_rehearsal(&cluster.view())? {
             Some(REHEARSAL)
@@ -58,6 +62,11 @@ pub fn check<'a>(
         let of_dns = obstacle.or((!setup::has_zone(cluster)).then_some(SANDBOX));
         let nodes = nodes(cluster).await;
         let found = tokio::join!(
+            attempt(
+                &[Inbound],
+                obstacle,
+                inbound::check(cluster, server).boxed()
+            ),
             attempt(
                 &[Port25],
                 obstacle,
@@ -90,7 +99,7 @@ pub fn check<'a>(
                 domains::check(cluster, &nodes).boxed()
             ),
         );
-        let mut findings = <[Vec<Finding>; 7]>::from(found).concat();
+        let mut findings = <[Vec<Finding>; 8]>::from(found).concat();
         findings.sort_by_key(|it| it.subject);
         if obstacle.is_none()
             && let Err(error) = remarks::store(cluster, &findings).await

@@ -26,6 +26,7 @@ use holdfast_transport::primary::target::Destination;
 use tokio::time::timeout;
 
 use super::Subject::{self, Port25};
+use super::mx_hosts::addresses_of;
 use super::setup::{self, BRING_BACK};
 use super::{Finding, Node};
 
@@ -94,18 +95,28 @@ pub(super) async fn check(
     };
     let replies = join_all(nodes.iter().map(|node| ask(cluster, node, asked.clone()))).await;
     let all: Vec<&OutboundReply> = replies.iter().flatten().collect();
+    let has_relay = all.iter().any(|it| it.relay.is_some());
+    let is_needed_by_domains = !has_relay || domains_need_port_25(cluster).await;
     let mut findings = Vec::new();
     for (node, reply) in nodes.iter().zip(&replies) {
         let name = &node.member.name;
         match reply {
             Ok(reply) => {
-                findings.push(judge(name, &asked, reply, &all));
+                findings.push(if reply.relay.is_some() && !is_needed_by_domains {
+                    let unneeded = "it has a relay, and no primary is on port 25 of the internet";
+                    Port25.good(
+                        name,
+                        format!("{name} needs no outgoing port 25: {unneeded}"),
+                    )
+                } else {
+                    judge(name, &asked, reply, &all)
+                });
                 findings.extend(reply.relay.iter().map(|it| judge_relay(name, it)));
             }
             Err(why) => {
                 let why = format!("{name} has not tried: {why}");
                 findings.push(Port25.not_tried(name, &why).to_try(BRING_BACK));
-                if all.iter().any(|it| it.relay.is_some()) || has_relay_remark(cluster, name) {
+                if has_relay || has_relay_remark(cluster, name) {
                     findings.push(Subject::Relay.not_tried(name, why).to_try(BRING_BACK));
                 }
             }
@@ -136,8 +147,41 @@ async fn ask(
     }
 }
 
+/// Whether a domain's mail may go to port 25 of a public address. In doubt it may.
+async fn domains_need_port_25(cluster: &Cluster) -> bool {
+    let Ok(Some(hosts)) = cluster.read_long(primaries_on_port_25).await else {
+        return true;
+    };
+    let may_be_public = async |host: &String| match literal(host) {
+        Some(ip) => is_public(ip),
+        None => {
+            let found = addresses_of(cluster.resolver(), host).await;
+            found.known.is_empty() || found.known.into_iter().any(is_public)
+        }
+    };
+    join_all(hosts.iter().map(may_be_public))
+        .await
+        .contains(&true)
+}
+
+/// `None`: they are too many to look up, or the DNS chooses them for each message.
+fn primaries_on_port_25(view: &dyn KvRead) -> Result<Option<BTreeSet<String>>, KvError> {
+    let mut hosts = BTreeSet::new();
+    for record in query::all_domains(view) {
+        let record = record?;
+        let route = query::route(view, &record.name)?;
+        if record.primary.port == PORT && record.name.as_str() != DRILL_DOMAIN {
+            hosts.insert(record.primary.host);
+        }
+        if route.by_mx || route.direct || hosts.len() > CANDIDATES_MAX {
+            return Ok(None);
+        }
+    }
+    Ok(Some(hosts))
+}
+
 /// A few primaries on port 25, with different public addresses.
-async fn sample(cluster: &Cluster) -> Result<Vec<String>, KvError> {
+pub(super) async fn sample(cluster: &Cluster) -> Result<Vec<String>, KvError> {
     let domains = cluster.read_long(candidates).await?;
     let looks = domains.into_iter().map(|domain| async move {
         let destination = Destination {
@@ -288,6 +332,7 @@ mod tests {
             }),
             why: String::new(),
             is_public_port_25: true,
+            is_ipv6: false,
         };
         let (servers, relay) = signs.split_once('/').unwrap_or((signs, ""));
         OutboundReply {
@@ -346,9 +391,12 @@ mod tests {
         add(&mut ledger, "with-up.example", "z.example", 25);
         ledger.observe("up.example", true);
         assert_eq!(candidates(&ledger.kv).unwrap(), [domain("up.example")]);
+        let on_port_25 = primaries_on_port_25(&ledger.kv).unwrap().unwrap();
+        assert_eq!(Vec::from_iter(on_port_25), ["10.0.0.1", "z.example"]);
         for name in (0..50).map(|number| format!("d{number}.example")) {
             add(&mut ledger, &name, &name, 25);
         }
+        assert_eq!(primaries_on_port_25(&ledger.kv).unwrap(), None);
         let sample = candidates(&ledger.kv).unwrap();
         assert_eq!(
             (sample.len(), sample[0].as_str()),

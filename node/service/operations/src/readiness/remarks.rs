@@ -7,7 +7,6 @@ use holdfast_context::Cluster;
 use holdfast_ledger::members::readiness::{self, REMARK_BYTES_MAX, REMARKS_MAX, Remark};
 use holdfast_ledger::{Command, KvError, level};
 use holdfast_mail::Timestamp;
-use holdfast_smtp::PORT;
 use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -27,7 +26,8 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
 pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let checking = async {
-            let first = (!is_playground(&cluster)).then(|| cluster.time().plus(CHECK_EVERY));
+            // In a playground, the daily checks begin only after one by hand.
+            let first = (!setup::is_playground(&cluster)).then(|| cluster.time().plus(CHECK_EVERY));
             let mut not_before = Timestamp(0);
             let mut ticker = Ticker::for_task("readiness");
             loop {
@@ -50,14 +50,6 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
             () = stop.cancelled() => {}
             () = checking => {}
         }
-    })
-}
-
-/// A sandbox that no sender could find, such as `holdfast dev`. Its daily checks begin only after one by hand.
-fn is_playground(cluster: &Cluster) -> bool {
-    setup::config(cluster).is_none_or(|config| {
-        let has_port = config.smtp.listen.iter().any(|it| it.port() == PORT);
-        config.sandbox_clock.is_some() && !(has_port && config.has_zone())
     })
 }
 
@@ -86,7 +78,8 @@ pub(super) async fn store(cluster: &Cluster, findings: &[Finding]) -> Result<(),
 fn updated(mut old: Vec<Remark>, findings: &[Finding], now: Timestamp) -> Vec<Remark> {
     let cut = |text: &str| text[..text.floor_char_boundary(REMARK_BYTES_MAX)].to_owned();
     let remark = |finding: &Finding| match &finding.verdict {
-        Verdict::Fault { fix } => Some(Remark {
+        // A closed port is a fault of its node, which has its own event and notice.
+        Verdict::Fault { fix } if finding.subject != Subject::Inbound => Some(Remark {
             subject: finding.subject.word().to_owned(),
             of: cut(&finding.of),
             found: cut(&finding.found),

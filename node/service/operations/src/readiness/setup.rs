@@ -11,6 +11,7 @@ use holdfast_config::Config;
 use holdfast_context::Cluster;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
+use holdfast_smtp::PORT;
 
 pub use holdfast_cluster_proto::Setup;
 
@@ -91,4 +92,12 @@ pub(super) fn config(cluster: &Cluster) -> Option<Arc<Config>> {
 
 pub(super) fn has_zone(cluster: &Cluster) -> bool {
     config(cluster).is_some_and(|it| it.has_zone())
+}
+
+/// A sandbox that no sender could find, such as `holdfast dev`.
+pub(super) fn is_playground(cluster: &Cluster) -> bool {
+    config(cluster).is_none_or(|config| {
+        let has_port = config.smtp.listen.iter().any(|it| it.port() == PORT);
+        config.sandbox_clock.is_some() && !(has_port && config.has_zone())
+    })
 }

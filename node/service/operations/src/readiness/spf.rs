@@ -16,11 +16,9 @@ use holdfast_net::dns::Resolver;
 use tokio::time::timeout;
 
 use super::Subject::Spf;
-use super::names::{Host, hosts};
+use super::mx_hosts::{self, DNS_TIME_MAX, MxHost, addresses_of, plain};
 use super::{Finding, Node};
-use crate::domains::setup::node_addresses::{
-    DNS_TIME_MAX, NoPass, NodeAddresses, Published, spf_allows,
-};
+use crate::domains::setup::node_addresses::{NoPass, NodeAddresses, Published, spf_allows};
 
 const CHECK_DNS: &str = "check the zone and its name servers, then: holdfast cluster dns";
 
@@ -34,71 +32,64 @@ pub struct Records {
 type SpfResult = (Finding, Option<TxtRecord>);
 
 pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
-    records(cluster.resolver(), nodes).await.findings
+    records(cluster, nodes).await.findings
 }
 
 /// Lists and checks the records of every name under which mail leaves.
-pub fn records<'a>(dns: &'a Resolver, nodes: &'a [Node]) -> BoxFuture<'a, Records> {
+pub fn records<'a>(cluster: &'a Cluster, nodes: &'a [Node]) -> BoxFuture<'a, Records> {
     Box::pin(async move {
-        let hosts = hosts(nodes);
-        let mut published =
-            Published::from_nodes(join_all(hosts.iter().map(|it| sending(dns, it))).await);
-        let mut relays = Vec::from_iter(nodes.iter().filter_map(relay_host));
-        relays.sort_unstable();
-        relays.dedup();
-        let names = &published.nodes;
-        let (own, dmarc, relayed) = join3(
-            join_all(names.iter().map(|it| of_node(dns, it, &published.name))),
-            join_all(
-                names
-                    .iter()
-                    .map(|it| of_dmarc(dns, &it.host, names, !relays.is_empty())),
-            ),
-            join_all(relays.iter().map(|it| of_relay(dns, it))),
-        )
-        .await;
-        let common = NodeAddresses {
-            host: published.name.clone(),
-            addresses: published.addresses(),
-            missing: published.gaps().pop(),
-        };
-        let fix = "publish the lines of: holdfast cluster dns".to_owned();
-        let mut findings = vec![evaluate(dns, &common, fix).await];
-        for node in nodes {
-            if let Err(why) = &node.setup {
-                let name = &node.member.name;
-                let why =
-                    format!("the relay and the outgoing addresses of {name} are not known: {why}");
-                findings.push(
-                    Spf.not_tried("", why)
-                        .to_try(format!("start or upgrade {name}")),
-                );
-            }
-        }
-        for (finding, record) in own.into_iter().chain(dmarc.into_iter().flatten()) {
-            // Nodes can share a name.
-            if !findings.contains(&finding) {
-                findings.push(finding);
-            }
-            let record =
-                record.filter(|new| published.records.iter().all(|it| it.name != new.name));
-            published.records.extend(record);
-        }
-        findings.extend(relayed);
-        Records {
-            published,
-            findings,
-        }
+        let hosts = mx_hosts::all(cluster, nodes).await;
+        of_hosts(cluster.resolver(), nodes, &hosts).await
     })
 }
 
-/// The addresses of a node's name, and those that its mail leaves from.
-async fn sending(dns: &Resolver, host: &Host) -> NodeAddresses {
-    let mut node = NodeAddresses::look_up(dns, &host.name).await;
-    node.addresses.extend(&host.sources);
-    node.addresses.sort_unstable();
-    node.addresses.dedup();
-    node
+pub(super) async fn of_hosts(dns: &Resolver, nodes: &[Node], hosts: &[MxHost]) -> Records {
+    let mut published = Published::of_hosts(hosts);
+    let mut relays = Vec::from_iter(nodes.iter().filter_map(relay_host));
+    relays.sort_unstable();
+    relays.dedup();
+    let names = &published.nodes;
+    let (own, dmarc, relayed) = join3(
+        join_all(names.iter().map(|it| of_node(dns, it, &published.name))),
+        join_all(
+            names
+                .iter()
+                .map(|it| of_dmarc(dns, &it.host, names, !relays.is_empty())),
+        ),
+        join_all(relays.iter().map(|it| of_relay(dns, it))),
+    )
+    .await;
+    let common = NodeAddresses {
+        host: published.name.clone(),
+        addresses: published.addresses(),
+        missing: published.gaps().pop(),
+    };
+    let fix = "publish the lines of: holdfast cluster dns".to_owned();
+    let mut findings = vec![evaluate(dns, &common, fix).await];
+    for node in nodes {
+        if let Err(why) = &node.setup {
+            let name = &node.member.name;
+            let why =
+                format!("the relay and the outgoing addresses of {name} are not known: {why}");
+            findings.push(
+                Spf.not_tried("", why)
+                    .to_try(format!("start or upgrade {name}")),
+            );
+        }
+    }
+    for (finding, record) in own.into_iter().chain(dmarc.into_iter().flatten()) {
+        // Nodes can share a name.
+        if !findings.contains(&finding) {
+            findings.push(finding);
+        }
+        let record = record.filter(|new| published.records.iter().all(|it| it.name != new.name));
+        published.records.extend(record);
+    }
+    findings.extend(relayed);
+    Records {
+        published,
+        findings,
+    }
 }
 
 fn relay_host(node: &Node) -> Option<String> {
@@ -187,8 +178,9 @@ async fn of_dmarc(
 
 /// A relay may send under another name than it listens at. So a missing record is not known to be a fault.
 async fn of_relay(dns: &Resolver, host: &str) -> Finding {
-    let relay = NodeAddresses::look_up(dns, host).await;
-    if relay.missing.is_none() && spf_allows(dns, &relay.host, &relay.addresses).await.is_ok() {
+    let found = addresses_of(dns, host).await;
+    let is_known = found.missing.is_none() && !found.known.is_empty();
+    if is_known && spf_allows(dns, &plain(host), &found.known).await.is_ok() {
         return Spf.good(
             host,
             format!("the SPF record of the relay {host} allows its addresses"),

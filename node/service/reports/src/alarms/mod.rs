@@ -14,13 +14,14 @@ use holdfast_ledger::{Command, KvError, KvRead, level, query};
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_operations::Error;
 use holdfast_operations::readiness::{Subject, notices};
-use holdfast_report_proto::NodeStatus;
+use holdfast_report_proto::{BrokenLink, NodeStatus};
 use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::events::drill;
-use crate::faults::node::{self, DIVERGED, NodeFault};
+use crate::events::kinds::LINK_BROKEN;
+use crate::faults::node::{self, BAD_LINK, DIVERGED, NodeFault, PORT_UNREACHABLE};
 use crate::faults::{Gravity, see_runbook};
 use crate::status::nodes::{self, Consensus};
 use schedule::{Fault, Notify, Review};
@@ -153,17 +154,35 @@ fn node_fault(
 ) -> Option<Fault> {
     let fault =
         node::faults(node).find(|it| it.gravity > Gravity::Warning && it.alert.is_some())?;
+    let runbook = see_runbook(fault.alert?);
+    let (kind, text, fix) = match link_of(node, all).filter(|_| *fault == BAD_LINK) {
+        Some(link) => (
+            LINK_BROKEN.name,
+            link.text.clone(),
+            format!("{}; {runbook}", link.fix),
+        ),
+        None => (kind_of(fault), fault.text(node, all), runbook),
+    };
     Some(Fault {
         key: format!("{NODE}{}", node.id),
-        kind: kind_of(fault).into(),
-        text: fault.text(node, all),
-        fix: see_runbook(fault.alert?),
+        kind: kind.into(),
+        text,
+        fix,
         notify: match drained_since {
+            // The node has waited ten minutes before it reported this.
+            None if *fault == PORT_UNREACHABLE => Notify::AtOnce { since: now },
             None => Notify::IfItLasts,
             Some(since) if now.since(since) < MAINTENANCE_TIME => Notify::NotYet,
             Some(since) => Notify::AtOnce { since },
         },
     })
+}
+
+/// A faulty link from or to the node.
+fn link_of<'a>(node: &'a NodeStatus, all: &'a [NodeStatus]) -> Option<&'a BrokenLink> {
+    let links = all.iter().flat_map(|it| &it.broken_links);
+    let to_it = links.filter(|link| link.to == node.name);
+    to_it.chain(&node.broken_links).next()
 }
 
 fn kind_of(fault: &NodeFault) -> &'static str {
@@ -175,4 +194,48 @@ pub(crate) fn has_diverged(view: &dyn KvRead, node: NodeId) -> Result<bool, KvEr
     let key = format!("{NODE}{}", node.0);
     let mut open = alarm::stored(view)?.open.into_iter();
     Ok(open.any(|it| it.key == key && it.kind == kind_of(&DIVERGED) && it.gone_ms == 0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fault_of_n2(change: fn(&mut [NodeStatus; 2])) -> Option<Fault> {
+        let mut nodes = ["n1", "n2"].map(|name| NodeStatus {
+            name: name.into(),
+            reachable: true,
+            current: true,
+            ..NodeStatus::default()
+        });
+        change(&mut nodes);
+        node_fault(&nodes[1], &nodes, None, Timestamp(1))
+    }
+
+    #[test]
+    fn a_closed_port_gets_its_notice_without_a_second_wait_and_a_dead_address_gets_none() {
+        let closed = fault_of_n2(|nodes| nodes[1].port_25_unreachable = true).unwrap();
+        assert!(matches!(closed.notify, Notify::AtOnce { .. }));
+        assert!(fault_of_n2(|nodes| nodes[1].dead_mx_addresses.push("::1".into())).is_none());
+    }
+
+    #[test]
+    fn the_notice_of_a_bad_link_names_the_link_and_its_fix() {
+        let fault = fault_of_n2(|nodes| {
+            nodes[1].bad_link = true;
+            nodes[0].broken_links.push(BrokenLink {
+                to: "n2".into(),
+                text: "n1 cannot open new connections to n2".into(),
+                fix: "open the port".into(),
+                ..BrokenLink::default()
+            });
+        });
+        let Fault {
+            kind, text, fix, ..
+        } = fault.unwrap();
+        assert_eq!(
+            (&*kind, &*text),
+            ("link_broken", "n1 cannot open new connections to n2")
+        );
+        assert!(fix.starts_with("open the port"), "{fix}");
+    }
 }

@@ -25,7 +25,7 @@ pub struct NodeFault {
 }
 
 /// A cause comes before its consequences, and warnings come last.
-pub static ALL: [&NodeFault; 17] = [
+pub static ALL: [&NodeFault; 19] = [
     &DIVERGED,
     &SILENT,
     &DISK_FULL,
@@ -34,11 +34,13 @@ pub static ALL: [&NodeFault; 17] = [
     &DRAINED,
     &CUT_OFF,
     &CLOSED,
+    &PORT_UNREACHABLE,
     &BAD_LINK,
     &FETCHING,
     &BEHIND,
     &FAILING,
     &UNTESTED,
+    &DEAD_ADDRESS,
     &BLOCKED,
     &DISK_FILLING,
     &CLOCK_WRONG,
@@ -202,6 +204,46 @@ pub static CLOSED: NodeFault = NodeFault {
         says_at_end: "no longer has port 25 closed",
     }),
 };
+
+pub static PORT_UNREACHABLE: NodeFault = NodeFault {
+    applies: |node| node.port_25_unreachable && !node.drained,
+    gravity: Gravity::Down,
+    state: "port 25 blocked",
+    badge: "Port 25 blocked",
+    says: "is unreachable on port 25",
+    detail: dead_addresses,
+    in_summary: Some("unreachable on port 25, so senders do not get in"),
+    alert: Some("HoldfastPortUnreachable"),
+    events: Some(EventKinds {
+        begins: "port_25_unreachable",
+        ends: "port_25_unreachable_no_more",
+        says_at_end: "is no longer known to be unreachable on port 25",
+    }),
+};
+
+pub static DEAD_ADDRESS: NodeFault = NodeFault {
+    applies: |node| {
+        !node.dead_mx_addresses.is_empty() && !node.port_25_unreachable && !node.drained
+    },
+    gravity: Gravity::Warning,
+    state: "ready",
+    badge: "Dead address",
+    says: "has a dead address beside a working one",
+    detail: dead_addresses,
+    in_summary: None,
+    alert: Some("HoldfastPortUnreachable"),
+    events: Some(EventKinds {
+        begins: "dead_address",
+        ends: "dead_address_no_more",
+        says_at_end: "is no longer known to have a dead address",
+    }),
+};
+
+fn dead_addresses(node: &NodeStatus) -> Option<String> {
+    let (name, addresses) = (&node.smtp_name, node.dead_mx_addresses.join(" or "));
+    (!addresses.is_empty())
+        .then(|| format!("no other node gets a greeting from {name} at {addresses}"))
+}
 
 /// The links themselves have the sentences and the events.
 pub static BAD_LINK: NodeFault = NodeFault {

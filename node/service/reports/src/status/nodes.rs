@@ -81,6 +81,8 @@ pub(crate) fn statuses(
                 node.packet_loss = packet_loss(status, reports);
                 node.disk_low = status.disk_low;
                 node.closed = status.closed;
+                node.port_25_unreachable = status.port_25_unreachable;
+                node.dead_mx_addresses.clone_from(&status.dead_mx_addresses);
                 node.cut_off = status.cut_off;
                 node.self_test_awaits
                     .extend(status.self_test.iter().map(|it| it.awaited.as_str()));

@@ -12,6 +12,9 @@ use super::{DOMAIN, OTHERS, SERVERS};
 /// The network that the senders' SPF records permit (RFC 5737).
 const SENDERS: &str = "198.51.100.0/24";
 
+/// The address that the portal's pages show for the nodes (RFC 5737). No list of them has a loopback address.
+const NODES: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
+
 /// How long resolvers keep an answer, seconds.
 const TTL: u32 = 300;
 
@@ -55,7 +58,7 @@ fn records(name: &str, kind: RecordType, nodes: &[String]) -> Option<Vec<RData>>
     };
     Some(match kind {
         RecordType::A if nodes.iter().any(|node| node == name) => {
-            vec![RData::A(Ipv4Addr::LOCALHOST.into())]
+            vec![RData::A(NODES.into())]
         }
         RecordType::A if name.strip_prefix("mail.").is_some_and(is_customer) => {
             vec![RData::A(SERVERS.into())]
@@ -70,7 +73,7 @@ fn records(name: &str, kind: RecordType, nodes: &[String]) -> Option<Vec<RData>>
         RecordType::TXT if name.starts_with("_dmarc.") => text("v=DMARC1; p=reject"),
         RecordType::TXT if is_customer(name) => text("v=spf1 mx -all"),
         RecordType::TXT if name.ends_with(".holdfast.test") && !name.contains('_') => {
-            text("v=spf1 ip4:127.0.0.1 -all")
+            text(&format!("v=spf1 ip4:{NODES} ip4:127.0.0.1 -all"))
         }
         RecordType::TXT if !name.contains('_') => text(&format!("v=spf1 ip4:{SENDERS} -all")),
         _ => Vec::new(),

@@ -21,6 +21,7 @@ use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::{Destination, Unreachable};
 use holdfast_transport::primary::{health, mta_sts};
 
+use crate::readiness::mx_hosts;
 pub use new_primary::{leads_to_us, primary_warning};
 
 /// How long a name server may take to answer at all.
@@ -67,7 +68,7 @@ pub(crate) async fn zone_evidence(
         names.extend(list.iter().map(|mx| mx.host.clone()));
     }
     let looks = names.into_iter().map(|name| async move {
-        let found = host(resolver, &name).await;
+        let found = host(cluster, resolver, &name).await;
         (name, found)
     });
     let hosts: BTreeMap<String, Host> = join_all(looks).await.into_iter().collect();
@@ -110,7 +111,8 @@ pub fn findings<'a>(
         }
         let mut evidence = zone_evidence(cluster, resolver, domain).await?;
         let mine = evidence.hosts.get(&evidence.me);
-        for address in mine.map_or(&[][..], |host| &host.addresses) {
+        let mine = mine.into_iter().flat_map(|host| &host.addresses);
+        for address in mine.filter(|it| !it.is_loopback()) {
             let names = resolver.pointers(*address).await;
             evidence
                 .my_pointers
@@ -139,12 +141,21 @@ pub fn findings<'a>(
             reached,
             Err(Unreachable::NoSession(NoSession::Private { .. }))
         );
+        let may_be_blocked =
+            matches!(&reached, Err(Unreachable::NoSession(why)) if why.may_be_blocked_port_25());
         evidence.greeted = reached.map(|_| ()).map_err(|why| why.to_string());
         let mut found = judge(&evidence);
         let is_unreached = |it: &&mut Finding| it.is_about_primary() && it.weight == Weight::Fault;
-        if is_private && let Some(unreached) = found.iter_mut().find(is_unreached) {
-            let allow = allow_private(domain);
-            unreached.fix = format!("give it a public address, or have an operator run `{allow}`");
+        match found.iter_mut().find(is_unreached) {
+            Some(unreached) if is_private => {
+                let allow = allow_private(domain);
+                unreached.fix =
+                    format!("give it a public address, or have an operator run `{allow}`");
+            }
+            Some(unreached) if may_be_blocked => {
+                unreached.fix += "; the hoster of our nodes may also block outgoing port 25";
+            }
+            _ => {}
         }
         found.extend(client_unknown);
         if evidence.is_first_mx && policy.while_up == WhileUp::Defer {
@@ -189,8 +200,9 @@ fn client_unknown(domain: &Domain, wanted: ClientInfo, why: &str) -> Finding {
     .about(About::Primary)
 }
 
-async fn host(resolver: &Resolver, name: &str) -> Host {
+async fn host(cluster: &Cluster, resolver: &Resolver, name: &str) -> Host {
     let (found, alias) = tokio::join!(resolver.look_up(name), resolver.alias(name));
+    let found = mx_hosts::as_senders_see(cluster, name, found).await;
     let (alias_of, alias_unknown) = match alias {
         Ok(alias_of) => (alias_of, None),
         Err(why) => (None, Some(why.to_string())),

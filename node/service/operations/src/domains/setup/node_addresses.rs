@@ -1,30 +1,30 @@
 //! The addresses that the nodes deliver mail from, and the name under which they are published.
 //!
 //! Customers' servers know the nodes by these addresses. One SPF record has them all, so that a customer can name the
-//! record instead of each address. A node's addresses are those that its name has in the DNS.
+//! record instead of each address. A node's addresses are those of its MX name, and those that its connections come from.
+//! Every interface shows this one list.
 //!
 //! When a node comes or goes, these records and servers have to change. The cluster cannot know every such server. It
 //! names those that it does know: Microsoft's and Google's, and those that get XCLIENT or PROXY.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{ClientInfo, KvError, KvRead};
 use holdfast_mail::auth::spf::{self, Sender, Verdict};
 use holdfast_mail::checkup::{TxtRecord, spf_records};
-use holdfast_net::dns::{Addresses, Resolver, ascii};
+use holdfast_net::dns::{Addresses, Resolver};
 use tokio::time::timeout;
 
 use super::Product;
+use crate::readiness;
+use crate::readiness::mx_hosts::{self, DNS_TIME_MAX, MxHost};
 
 /// The first label of the published name.
 const LABEL: &str = "nodes";
-
-pub(crate) const DNS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The most dependent domains in a list, and in a sentence. The others are only counted.
 const LISTED_MAX: usize = 1_000;
@@ -56,16 +56,16 @@ impl Published {
         published_name(members.iter().map(|member| member.smtp_name.as_str()))
     }
 
-    /// Asks the DNS for the addresses of all nodes.
-    pub async fn look_up(cluster: &Cluster) -> Self {
-        let members = cluster.members();
-        let looks = members
-            .iter()
-            .map(|it| NodeAddresses::look_up(cluster.resolver(), &it.smtp_name));
-        Self::from_nodes(join_all(looks).await)
+    /// Asks the nodes and the DNS for the addresses of all nodes.
+    pub fn look_up(cluster: &Cluster) -> BoxFuture<'_, Self> {
+        Box::pin(async move {
+            let nodes = readiness::nodes(cluster).await;
+            Self::of_hosts(&mx_hosts::all(cluster, &nodes).await)
+        })
     }
 
-    pub(crate) fn from_nodes(nodes: Vec<NodeAddresses>) -> Self {
+    pub(crate) fn of_hosts(hosts: &[MxHost]) -> Self {
+        let nodes = Vec::from_iter(hosts.iter().map(NodeAddresses::of_host));
         let name = published_name(nodes.iter().map(|node| node.host.as_str()));
         let addresses: BTreeSet<IpAddr> =
             nodes.iter().flat_map(|it| it.addresses.clone()).collect();
@@ -150,26 +150,21 @@ pub(crate) async fn spf_allows(
     result
 }
 
-/// The addresses of `host`, within the time of a check.
-pub(crate) async fn addresses_of(resolver: &Resolver, host: &str) -> Addresses {
-    let found = timeout(DNS_TIME_MAX, resolver.look_up(host)).await;
-    found.unwrap_or_else(|_| Addresses::unknown(&"the DNS does not answer"))
-}
-
 impl NodeAddresses {
-    pub(crate) async fn look_up(resolver: &Resolver, host: &str) -> Self {
-        Self::from_lookup(ascii(host), addresses_of(resolver, host).await)
-    }
-
-    fn from_lookup(host: String, found: Addresses) -> Self {
-        let missing = match found.missing {
+    fn of_host(host: &MxHost) -> Self {
+        let Addresses { known, missing } = &host.in_dns;
+        let missing = match missing {
             Some(why) => Some(format!("the DNS did not tell all addresses: {why}")),
-            None if found.known.is_empty() => Some("it has no address in the DNS".to_owned()),
+            None if known.is_empty() => Some("it has no address in the DNS".to_owned()),
+            None if host.sources.is_none() => {
+                Some("it does not answer, and may send from other addresses too".to_owned())
+            }
             None => None,
         };
+        let addresses = BTreeSet::from_iter(known.iter().chain(host.sources.iter().flatten()));
         Self {
-            host,
-            addresses: found.known,
+            host: host.name.clone(),
+            addresses: addresses.into_iter().copied().collect(),
             missing,
         }
     }
@@ -305,22 +300,32 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_an_address_is_a_gap() {
-        let address: IpAddr = "192.0.2.1".parse().unwrap();
-        let known = Addresses {
-            known: vec![address],
-            missing: None,
+    fn the_list_has_each_address_that_mail_can_leave_from_and_says_what_it_may_lack() {
+        let parsed = |text: &str| Vec::from_iter(text.split(' ').filter_map(|it| it.parse().ok()));
+        let host = |name: &str, in_dns, sources: Option<&str>| MxHost {
+            name: format!("{name}.ours.example"),
+            in_dns: Addresses {
+                known: parsed(in_dns),
+                missing: None,
+            },
+            sources: sources.map(parsed),
         };
-        let nodes = vec![
-            NodeAddresses::from_lookup("mx1.ours.example".to_owned(), known),
-            NodeAddresses::from_lookup("mx2.ours.example".to_owned(), Addresses::default()),
-        ];
-        let published = Published::from_nodes(nodes);
-        assert_eq!(published.addresses(), [address]);
-        assert_eq!(published.records[0].text, "v=spf1 ip4:192.0.2.1 -all");
+        let published = Published::of_hosts(&[
+            host(
+                "mx1",
+                "192.0.2.1",
+                Some("2001:db8::1 192.0.2.101 192.0.2.1"),
+            ),
+            host("mx2", "", Some("")),
+            host("mx3", "192.0.2.3", None),
+        ]);
+        assert_eq!(
+            published.records[0].text,
+            "v=spf1 ip4:192.0.2.1 ip4:192.0.2.3 ip4:192.0.2.101 ip6:2001:db8::1 -all"
+        );
         let gaps = published.gaps();
-        assert_eq!(gaps.len(), 1);
-        assert!(gaps[0].contains("mx2.ours.example"), "{gaps:?}");
+        let named = gaps.iter().map(|gap| &gap[..3]);
+        assert_eq!(Vec::from_iter(named), ["mx2", "mx3"], "{gaps:?}");
     }
 
     #[test]

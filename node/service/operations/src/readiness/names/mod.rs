@@ -8,46 +8,22 @@ use std::net::IpAddr;
 
 use futures::future::{join, join_all};
 use holdfast_context::Cluster;
-use holdfast_mail::ip::ip_scope::is_public;
-use holdfast_net::dns::{Addresses, Resolver, ascii};
+use holdfast_net::dns::{Addresses, Resolver};
 use tokio::time::timeout;
 use url::Url;
 
 use super::Subject::{Address, Ptr};
+use super::mx_hosts::{self, DNS_TIME_MAX, MxHost, addresses_of, plain, without_loopback};
 use super::{Finding, Node};
-use crate::domains::setup::node_addresses::{DNS_TIME_MAX, addresses_of};
 
-const CHECK_DNS: &str = "try again; if the error stays, check the name servers";
-
-/// A node as other mail servers see it.
-pub(super) struct Host {
-    pub(super) name: String,
-    /// The public addresses that its connections come from. Behind NAT, the node knows none.
-    pub(super) sources: Vec<IpAddr>,
-}
-
-pub(super) fn hosts(nodes: &[Node]) -> Vec<Host> {
-    let host = |node: &Node| {
-        let sources = node.setup.iter().flat_map(|it| &it.source_addresses);
-        let sources = sources.filter_map(|it| it.parse().ok());
-        Host {
-            name: plain(&node.member.smtp_name),
-            sources: sources.filter(|it| is_public(*it)).collect(),
-        }
-    };
-    nodes.iter().map(host).collect()
-}
-
-fn plain(name: &str) -> String {
-    ascii(name.trim_end_matches('.')).to_ascii_lowercase()
-}
+const CHECK_DNS: &str = "try again; if the error stays, check the name servers and /etc/hosts";
 
 pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
-    of_all(cluster.resolver(), nodes).await
+    let hosts = mx_hosts::all(cluster, nodes).await;
+    of_all(cluster.resolver(), nodes, &hosts).await
 }
 
-async fn of_all(dns: &Resolver, nodes: &[Node]) -> Vec<Finding> {
-    let hosts = hosts(nodes);
+async fn of_all(dns: &Resolver, nodes: &[Node], hosts: &[MxHost]) -> Vec<Finding> {
     let mut portals = BTreeSet::from_iter(nodes.iter().filter_map(portal_name));
     portals.retain(|name| hosts.iter().all(|it| it.name != *name));
     let of_hosts = join_all(hosts.iter().map(|it| of_host(dns, it)));
@@ -70,20 +46,21 @@ async fn of_portal(dns: &Resolver, name: &str) -> Finding {
 
 /// Checks one `smtp.name`. This needs no cluster.
 pub async fn of_node(dns: &Resolver, name: &str) -> Vec<Finding> {
-    let host = Host {
-        name: plain(name),
-        sources: Vec::new(),
+    let name = plain(name);
+    let host = MxHost {
+        in_dns: without_loopback(addresses_of(dns, &name).await),
+        name,
+        sources: None,
     };
     of_host(dns, &host).await
 }
 
-async fn of_host(dns: &Resolver, host: &Host) -> Vec<Finding> {
-    let name = &host.name;
-    let found = addresses_of(dns, name).await;
+async fn of_host(dns: &Resolver, host: &MxHost) -> Vec<Finding> {
+    let (name, found) = (&host.name, &host.in_dns);
     let fix = format!(
         "add the node's address for {name} to the DNS: customers' MX records have this name"
     );
-    let mut findings = vec![judge_addresses(name, &found, fix)];
+    let mut findings = vec![judge_addresses(name, found, fix)];
     if found.known.is_empty() || found.missing.is_some() {
         let why =
             format!("the addresses of {name} are not known, so neither are their PTR records");
@@ -94,7 +71,7 @@ async fn of_host(dns: &Resolver, host: &Host) -> Vec<Finding> {
         return findings;
     }
     findings.extend(join_all(found.known.iter().map(|it| of_pointer(dns, name, *it))).await);
-    for source in &host.sources {
+    for source in host.sources.iter().flatten() {
         if !found.known.contains(source) {
             findings.push(of_other_source(dns, name, *source).await);
         }

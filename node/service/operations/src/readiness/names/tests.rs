@@ -5,6 +5,7 @@ use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
 use holdfast_net::dns::{Memory, Resolver};
 
+use crate::readiness::mx_hosts::MxHost;
 use crate::readiness::{Node, Setup, Verdict, spf};
 
 fn node(name: &str, setup: Setup) -> Node {
@@ -49,8 +50,12 @@ async fn each_mistake_in_a_zone_is_named() {
             node("mx1.ours.example", setup),
             node("MX2.ours.example", Setup::default()),
         ];
-        let records = spf::records(&dns, &nodes).await;
-        let mut findings = [super::of_all(&dns, &nodes).await, records.findings].concat();
+        let mut hosts = Vec::new();
+        for node in &nodes {
+            hosts.push(MxHost::new(node, dns.look_up(&node.member.smtp_name).await));
+        }
+        let records = spf::of_hosts(&dns, &nodes, &hosts).await;
+        let mut findings = [super::of_all(&dns, &nodes, &hosts).await, records.findings].concat();
         findings.retain(|it| it.verdict != Verdict::Good);
         assert_eq!(findings.len(), expected.len(), "{case}\n{findings:#?}");
         for (finding, start) in findings.iter().zip(expected) {
