@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, Query, ResponseCode};
-use hickory_proto::rr::rdata::{A, CNAME, MX, PTR, TXT};
+use hickory_proto::rr::rdata::{A, AAAA, CNAME, MX, PTR, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use parking_lot::Mutex;
 
@@ -107,6 +107,7 @@ impl Zone {
         let name = |word: &str| Name::from_ascii(word).expect(line);
         let data = match words[1..] {
             ["A", address] => RData::A(A(address.parse().expect(line))),
+            ["AAAA", address] => RData::AAAA(AAAA(address.parse().expect(line))),
             ["CNAME", host] => RData::CNAME(CNAME(name(host))),
             ["PTR", host] => RData::PTR(PTR(name(host))),
             ["MX", preference, host] => {

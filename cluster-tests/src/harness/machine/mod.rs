@@ -4,6 +4,7 @@ pub(crate) mod disk;
 pub(crate) mod faulty_disk;
 pub(crate) mod loss;
 pub(crate) mod memory;
+pub(crate) mod rented;
 pub(crate) mod systemd;
 
 use std::fs;

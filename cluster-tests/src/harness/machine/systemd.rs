@@ -68,6 +68,8 @@ pub struct Server {
     running: Child,
     first: u32,
     address: IpAddr,
+    /// The address that it has booted with.
+    in_network: IpAddr,
 }
 
 impl Server {
@@ -112,6 +114,7 @@ impl Server {
             running,
             first: 0,
             address,
+            in_network: address,
         };
         let children = format!("/proc/{0}/task/{0}/children", server.running.id());
         server.first = wait_for("systemd", || {
@@ -129,12 +132,10 @@ impl Server {
         self.address
     }
 
-    /// Gives a machine of a network a public address, which it also connects from. It sees the test at `test`.
-    pub fn make_public(&mut self, address: IpAddr, test: IpAddr) {
-        self.must(&format!(
-            "ip address add {address} dev eth0 && ip route change $(ip route show default) src {address}"
-        ));
-        let route = format!("route add {address} via {} src {test}", self.address);
+    /// Gives a machine of a network a public address, at which the test reaches it from now on. It sees the test at `test`.
+    pub(super) fn add_public_address(&mut self, address: IpAddr, test: IpAddr) {
+        self.must(&format!("ip address add {address} dev eth0"));
+        let route = format!("route add {address} via {} src {test}", self.in_network);
         must("ip", &Vec::from_iter(route.split(' ')));
         self.address = address;
     }

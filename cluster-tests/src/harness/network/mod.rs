@@ -23,7 +23,7 @@ const FLOOD_PORT: u16 = 2525;
 /// flood.
 const FLOOD_HOSTS: std::ops::RangeInclusive<u8> = 2..=60;
 /// The address of all senders in a public network (RFC 5737).
-pub(crate) const SENDERS_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
+pub const SENDERS_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
 /// The name server of a public network.
 pub const DNS: SocketAddr = SocketAddr::new(IpAddr::V4(HOME), 53);
 /// The name server that nodes ask before [`DNS`], if they have two.

@@ -55,6 +55,7 @@ impl SignedZone {
   cache-max-ttl: 1
   trust-anchor-file: "anchor"
   local-zone: "test." nodefault
+  local-zone: "8.b.d.0.1.0.0.2.ip6.arpa." nodefault
   local-zone: "100.51.198.in-addr.arpa." nodefault
 auth-zone:
   name: "."

@@ -1,47 +1,49 @@
-//! Follows `ops/manual/guides/install.md` on three new machines. The test types each line of "Set up a cluster" where the page
+//! Follows `ops/manual/guides/install.md` on three rented machines. The test types each line of "Set up a cluster" where the page
 //! says, pastes the lines that the first machine prints, and publishes the records that `domain add` prints.
 
 use std::fs;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{
-    Network, Server, have_address, in_its_own_world, wait_without_failing,
+    Network, RentedAddresses, SENDERS_ADDRESS, Server, have_address, in_its_own_world, run_outside,
+    wait_without_failing,
 };
-use holdfast_cluster_tests::story::{Mailbox, Zone, send};
+use holdfast_cluster_tests::story::{Mailbox, Zone};
+
+use super::firewalls;
 
 use holdfast_cluster_tests::story::package;
 
 /// The endings of the page's headings, and the machines that each names.
-const PLACES: [(&str, &[usize]); 5] = [
+const PLACES: [(&str, &[usize]); 6] = [
     ("on each machine", &[0, 1, 2]),
     ("on the first machine", &[0]),
     ("on the second machine", &[1]),
     ("on the third machine", &[2]),
     ("on any machine", &[ANY]),
+    ("from outside", &[OUTSIDE]),
 ];
 pub(super) const ANY: usize = 2;
-
-/// What the test does in place of commands that need the Internet.
-type StandIn = fn(&Server, &str);
-const STAND_INS: [(&str, StandIn); 2] =
-    [("apt install ", install_package), ("swaks ", send_message)];
+/// A host that is no node.
+const OUTSIDE: usize = usize::MAX;
 
 /// The name server, and the primary of example.org.
-const DNS: [u8; 4] = [192, 0, 2, 53];
-const PRIMARY: [u8; 4] = [192, 0, 2, 25];
+pub(super) const DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 53));
+const PRIMARY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 25));
+/// The resolver of the machine [`ANY`]. It answers from that machine's `/etc/hosts`, as systemd-resolved does.
+const LOCAL_RESOLVER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 54));
 
 #[test]
 #[ignore = "needs systemd; needs root"]
 fn ten_commands_protect_a_domain_deliver_a_message_and_pass_a_drill() {
     in_its_own_world(|| {
         let _network = Network::new(3);
-        let servers: Vec<_> = (1..=3).map(Server::boot_in_network).collect();
-        let mut internet = Internet::around(&servers);
+        let (mut internet, servers) = Internet::with_three_machines();
         internet.primary.come_up();
         servers[ANY].use_reno();
-        let commands = follow(&servers, |records| internet.publish(records));
+        let commands = follow(&servers, DNS, |records| internet.publish(records));
         assert_the_node_uses_bbr_if_it_is_offered(&servers[ANY]);
         assert!(commands <= 10, "{commands} commands");
 
@@ -58,16 +60,50 @@ fn ten_commands_protect_a_domain_deliver_a_message_and_pass_a_drill() {
             let named = r#"from="<bob@sender.example>" to="<postmaster@example.org>""#;
             assert!(lines.any(|it| it.contains(named)), "{what}:\n{logs}");
         }
+        assert_each_list_has_the_addresses_that_mail_leaves_from(&servers);
+
+        firewalls::restart_with_a_test_clock(&servers);
+        wait_until_it_says(&servers[ANY], "holdfast status", "Healthy");
+        send_message(
+            DNS,
+            "swaks --server mx3.holdfast.example --to postmaster@example.org",
+        );
+        internet.primary.wait_for(2);
+        firewalls::close_each_port(&servers, &internet.primary);
     });
 }
 
+fn assert_each_list_has_the_addresses_that_mail_leaves_from(servers: &[Server]) {
+    for server in [&servers[0], &servers[ANY]] {
+        for command in ["cluster dns", "domain setup example.org --for postfix"] {
+            let said = package::said(&server.run(&format!("holdfast {command}")));
+            let words = said.split([' ', '\n', '"']);
+            let words = Vec::from_iter(words.map(|it| it.replace("ip4:", "").replace("ip6:", "")));
+            for it in (1..=3).map(RentedAddresses::of) {
+                for address in [
+                    it.ipv4.to_string(),
+                    it.source.to_string(),
+                    it.ipv6.to_string(),
+                ] {
+                    assert!(words.contains(&address), "{address}:\n{said}");
+                }
+            }
+            assert!(!said.contains("127.0.1.1"), "{said}");
+        }
+    }
+}
+
 /// Types the page, and returns the number of its commands. `publish` gets the records for the domain's zone.
-pub(super) fn follow(servers: &[Server], mut publish: impl FnMut(&str)) -> usize {
+pub(super) fn follow(servers: &[Server], dns: IpAddr, mut publish: impl FnMut(&str)) -> usize {
     let mut to_paste = Vec::new();
     let mut commands = 0;
     for (machines, line) in lines("install.md", "Set up a cluster") {
         for machine in machines {
             commands += 1;
+            if *machine == OUTSIDE {
+                send_message(dns, &line);
+                continue;
+            }
             if line.starts_with("holdfast domain add") {
                 assert_the_joins_logged_no_warning(servers);
             }
@@ -166,11 +202,9 @@ pub(super) fn lines(page: &str, section: &str) -> Vec<(&'static [usize], String)
 
 /// Types a line, which must succeed. Returns its output.
 pub(super) fn enter(server: &Server, line: &str) -> String {
-    let stand_in = STAND_INS
-        .into_iter()
-        .find(|(command, _)| line.starts_with(command));
-    if let Some((_, stand_in)) = stand_in {
-        stand_in(server, line);
+    // The real command needs the Internet.
+    if line.starts_with("apt install ") {
+        package::install(server);
         return String::new();
     }
     let ran = server.run(line);
@@ -183,63 +217,58 @@ pub(super) fn enter(server: &Server, line: &str) -> String {
     String::from_utf8_lossy(&ran.stdout).into_owned()
 }
 
-fn install_package(server: &Server, _line: &str) {
-    package::install(server);
-}
-
-/// Sends a message from outside the machines, as swaks(1) does.
-fn send_message(server: &Server, line: &str) {
-    let value = |option: &str| {
-        let mut words = line.split_whitespace().skip_while(|word| *word != option);
-        words.nth(1).expect(line)
-    };
-    let found = server.must(&format!("getent hosts {}", value("--server")));
-    let address = found.split_whitespace().next().unwrap_or_default();
-    let address: IpAddr = address.parse().expect("an address");
-    let answer = send(
-        (address, 25).into(),
-        "bob@sender.example",
-        value("--to"),
-        "test",
+/// Runs a line with swaks(1) on a host that is no node.
+pub(super) fn send_message(dns: IpAddr, line: &str) {
+    let ran = run_outside(
+        dns,
+        &format!("{line} --from bob@sender.example --h-Subject test"),
     );
-    assert_eq!(answer.code, 250, "{}", answer.text);
-    assert!(answer.text.contains(" of 3 nodes"), "{}", answer.text);
+    let said = package::said(&ran);
+    assert!(
+        ran.status.success() && said.contains(" of 3 nodes"),
+        "{said}"
+    );
 }
 
-/// A name server that knows the machines, and the primary of example.org, which is down at first.
+/// Name servers that know the machines, and the primary of example.org, which is down at first.
 pub(super) struct Internet {
     pub(super) primary: Mailbox,
     zone: Zone,
+    local_resolver: Zone,
     records: String,
 }
 
 impl Internet {
-    pub(super) fn around(servers: &[Server]) -> Self {
-        have_address(DNS.into());
-        have_address(PRIMARY.into());
-        let mut records = format!(
-            "example.org. MX 10 mail.example.org.\nmail.example.org. A {}\n",
-            IpAddr::from(PRIMARY)
-        );
-        for (number, server) in (1..).zip(servers) {
-            records += &format!("mx{number}.holdfast.example. A {}\n", server.address());
-            let dns = IpAddr::from(DNS);
-            server.must(&format!(
-                "rm -f /etc/resolv.conf; echo nameserver {dns} >/etc/resolv.conf"
-            ));
+    /// The test's network must have three machines.
+    pub(super) fn with_three_machines() -> (Self, Vec<Server>) {
+        for address in [DNS, LOCAL_RESOLVER, PRIMARY, SENDERS_ADDRESS.into()] {
+            have_address(address);
         }
-        let zone = Zone::at((DNS, 53).into(), Duration::ZERO);
-        zone.says(&records);
-        let primary = Mailbox::at((PRIMARY, 25).into());
-        Self {
-            primary,
-            zone,
-            records,
-        }
+        let mut internet = Self {
+            primary: Mailbox::at((PRIMARY, 25).into()),
+            zone: Zone::at((DNS, 53).into(), Duration::ZERO),
+            local_resolver: Zone::at((LOCAL_RESOLVER, 53).into(), Duration::ZERO),
+            records: String::new(),
+        };
+        internet.publish(&format!(
+            "example.org. MX 10 mail.example.org.
+             example.net. MX 10 mail.example.org.
+             mail.example.org. A {PRIMARY}\n"
+        ));
+        let machines = (1..).zip([DNS, DNS, LOCAL_RESOLVER]).map(|(number, dns)| {
+            internet.publish(&RentedAddresses::of(number).records());
+            Server::rent(number, dns)
+        });
+        let servers = machines.collect();
+        (internet, servers)
     }
 
     pub(super) fn publish(&mut self, records: &str) {
         self.records += records;
         self.zone.says(&self.records);
+        let others = self.records.lines();
+        let others = others.filter(|line| !line.starts_with("mx3.holdfast.example. A"));
+        let local = Vec::from_iter(others.chain(["mx3.holdfast.example. A 127.0.1.1"]));
+        self.local_resolver.says(&local.join("\n"));
     }
 }

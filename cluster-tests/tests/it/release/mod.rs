@@ -2,6 +2,7 @@
 
 mod ansible;
 mod erasure;
+mod firewalls;
 mod going_live;
 mod install_page;
 mod one_node;

@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{
-    Network, Server, have_address, wait_for, wait_without_failing,
+    Network, RentedAddresses, SENDERS_ADDRESS, Server, have_address, run_outside, wait_for,
+    wait_without_failing,
 };
 use holdfast_cluster_tests::story::{Mailbox, Zone, package, send};
 
@@ -13,19 +14,22 @@ const MACHINES: u8 = 5;
 const DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 53));
 const PRIMARY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 25));
 /// The mail server of example.net and sender.example. The nodes see the test at this address too.
-const OUTSIDE: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
+const OUTSIDE: IpAddr = IpAddr::V4(SENDERS_ADDRESS);
 
-/// A line of a page such as `mx2# holdfast status`.
+/// A line of a page such as `mx2# holdfast status`, or `other# swaks …` for a host that is no node.
 #[derive(Clone, Copy)]
 pub(super) struct Command<'a> {
-    machine: u8,
+    machine: Option<u8>,
     pub(super) line: &'a str,
 }
 
 impl<'a> Command<'a> {
     pub(super) fn parse(text: &'a str) -> Option<Self> {
-        let (machine, line) = text.strip_prefix("mx")?.split_once("# ")?;
-        let machine = machine.parse().ok()?;
+        let (host, line) = text.split_once("# ")?;
+        let machine = match host {
+            "other" => None,
+            _ => Some(host.strip_prefix("mx")?.parse().ok()?),
+        };
         Some(Self { machine, line })
     }
 }
@@ -75,11 +79,7 @@ impl World {
              sender.example. TXT v=spf1 ip4:{OUTSIDE} -all"
         ));
         for number in 1..=MACHINES {
-            world.publish(&format!(
-                "mx{number}.holdfast.example. A {}
-                 {number}.100.51.198.in-addr.arpa. PTR mx{number}.holdfast.example.",
-                address(number)
-            ));
+            world.publish(&RentedAddresses::of(number).records());
         }
         world
     }
@@ -116,7 +116,8 @@ impl World {
                 assert_eq!(self.primary.wait_for(count).len(), count);
             }
             ["send", from, to, ref subject @ ..] => {
-                let answer = send((address(1), 25).into(), from, to, &subject.join(" "));
+                let node = (RentedAddresses::of(1).ipv4, 25);
+                let answer = send(node.into(), from, to, &subject.join(" "));
                 eprintln!("{}", answer.text);
             }
             ["publish", ref record @ ..] => self.publish(&record.join(" ")),
@@ -137,9 +138,13 @@ impl World {
         if line.contains(" CODE") {
             line = line.replace("CODE", &self.mailed_code());
         }
-        let machine = self.machines.entry(command.machine);
-        let machine = machine.or_insert_with(|| boot(command.machine));
-        let ran = machine.run(&format!("exec 2>&1; cd; {line}"));
+        let ran = match command.machine {
+            Some(number) => {
+                let machine = self.machines.entry(number).or_insert_with(|| boot(number));
+                machine.run(&format!("exec 2>&1; cd; {line}"))
+            }
+            None => run_outside(DNS, &line),
+        };
         Printed {
             text: package::said(&ran),
             // With 3, the answer names a problem.
@@ -178,16 +183,8 @@ impl World {
     }
 }
 
-fn address(machine: u8) -> IpAddr {
-    [198, 51, 100, machine].into()
-}
-
 fn boot(machine: u8) -> Server {
-    let mut server = Server::boot_in_network(machine);
-    server.make_public(address(machine), OUTSIDE);
-    server.must(&format!(
-        "rm -f /etc/resolv.conf; echo nameserver {DNS} >/etc/resolv.conf"
-    ));
+    let server = Server::rent(machine, DNS);
     package::install(&server);
     server
 }

@@ -1,4 +1,4 @@
-//! Ten faults of a cluster that was ready, and what `holdfast doctor --cluster` says about each.
+//! Faults of a cluster that was ready, and what `holdfast doctor --cluster` says about each.
 
 use holdfast_cluster_tests::harness::wait_without_failing;
 use serde_json::Value;
@@ -25,13 +25,21 @@ enum Cause {
     Setting(&'static str),
 }
 
-const FAULTS: [Fault; 10] = [
+const FAULTS: [Fault; 11] = [
     Fault {
         subject: "port-25",
         culprit: "mx2",
         cause: Cause::Typed {
             plant: "iptables -A OUTPUT -p tcp --dport 25 -j REJECT --reject-with tcp-reset",
             mend: "iptables -F",
+        },
+    },
+    Fault {
+        subject: "inbound",
+        culprit: "mx2.holdfast.example",
+        cause: Cause::Typed {
+            plant: "for it in iptables ip6tables; do $it -A INPUT -p tcp --dport 25 -j REJECT; done",
+            mend: "iptables -F && ip6tables -F",
         },
     },
     Fault {

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use holdfast_cluster_tests::harness::{in_its_own_world, wait_for, wait_while_moving};
+use holdfast_cluster_tests::harness::{DNS, in_its_own_world, wait_for, wait_while_moving};
 use holdfast_cluster_tests::story::{Hook, Prometheus, curl, send};
 
 use super::install_page::{self, enter, wait_for_a_spare, wait_until_it_says};
@@ -25,7 +25,7 @@ fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone(
         note("install.md");
         let mut world = World::new();
         world.primary.start();
-        install_page::follow(&world.servers, |records| {
+        install_page::follow(&world.servers, DNS.ip(), |records| {
             panic!("the zone has them: {records}")
         });
         let undone = [
@@ -42,7 +42,7 @@ fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone(
         the_receiver_refuses_mail_without_spf();
 
         let mut page = Page(install_page::lines("going-live.md", "The cluster"));
-        change_the_files(&world);
+        change_files_and_firewalls(&world);
         page.type_through(&world, "systemctl restart");
         wait_for_a_spare(world.any());
         let records = page.type_through(&world, "cluster dns");
@@ -113,7 +113,7 @@ fn word_after(text: &str, label: &str) -> String {
     rest.split_whitespace().next().expect(text).to_owned()
 }
 
-fn change_the_files(world: &World) {
+fn change_files_and_firewalls(world: &World) {
     let file = package::FILE;
     for (server, region) in world.servers.iter().zip(["eu", "us", "ap"]) {
         let address = server.address();
@@ -121,6 +121,9 @@ fn change_the_files(world: &World) {
             "printf 'region = \"{region}\"\\nsmtp.postmaster = \"postmaster@example.org\"\\nportal.url = \"{PORTAL}\"\\n' >>{file}"
         ));
         server.must(&format!("sed -i s/127.0.0.1:9400/{address}:9400/ {file}"));
+        for port in [80, 443, 9400] {
+            server.open_port(port);
+        }
     }
 }
 

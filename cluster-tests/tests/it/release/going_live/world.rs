@@ -4,7 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{DNS, Network, Server, have_address, wait_for};
+use holdfast_cluster_tests::harness::{
+    DNS, Network, RentedAddresses, SENDERS_ADDRESS, Server, have_address, wait_for,
+};
 use holdfast_cluster_tests::story::{Delivered, Pebble, Postfix, SignedZone, need_programs};
 use tempfile::NamedTempFile;
 
@@ -15,7 +17,7 @@ use holdfast_cluster_tests::story::package;
 pub(super) const ONCALL: &str = "oncall@example.net";
 
 /// The mail server of example.net. The nodes see the test at this address too.
-pub(super) const RECEIVER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
+pub(super) const RECEIVER: IpAddr = IpAddr::V4(SENDERS_ADDRESS);
 const PRIMARY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 25));
 const AUTHORITY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 77));
 
@@ -131,12 +133,7 @@ impl Drop for World {
 }
 
 fn machine(number: u8, trusted: [&Path; 2]) -> Server {
-    let mut server = Server::boot_in_network(number);
-    server.make_public([198, 51, 100, number].into(), RECEIVER);
-    let dns = DNS.ip();
-    server.must(&format!(
-        "rm -f /etc/resolv.conf; echo nameserver {dns} >/etc/resolv.conf"
-    ));
+    let server = Server::rent(number, DNS.ip());
     for certificate in trusted {
         server.put(certificate, "/root/trusted.pem", 0o644);
         server.must("cat /root/trusted.pem >>/etc/ssl/certs/ca-certificates.crt");
@@ -159,16 +156,14 @@ fn first_records(servers: &[Server]) -> String {
          example.net. TXT \"v=spf1 mx -all\"\n\
          mail.example.net. A {RECEIVER}\n\
          holdfast.example. TXT provider\n\
+         hoster.example. TXT hoster\n\
          sender.example. A {RECEIVER}\n"
     );
     for (number, server) in (1..).zip(servers) {
-        let exchanger = format!("mx{number}");
-        for name in [&exchanger, "portal"] {
-            records += &format!("{name}.holdfast.example. A {}\n", server.address());
-        }
+        records += &RentedAddresses::of(number).records();
         records += &format!(
-            "{number}.100.51.198.in-addr.arpa. PTR {exchanger}.holdfast.example.\n\
-             example.org. MX 20 {exchanger}.holdfast.example.\n"
+            "portal.holdfast.example. A {}\nexample.org. MX 20 mx{number}.holdfast.example.\n",
+            server.address()
         );
     }
     records
