@@ -34,10 +34,10 @@ impl<'a> SessionArrival<'a> {
         }
     }
 
-    pub(super) fn note_helo(&mut self, helo: &str) {
-        if self.state != ArrivalState::BeforeHelo || helo.is_empty() {
+    pub(super) fn note_helo(&mut self, helo: Option<&str>) {
+        let (ArrivalState::BeforeHelo, Some(helo)) = (self.state, helo) else {
             return;
-        }
+        };
         let members = self.shared.cluster.members();
         if members
             .iter()

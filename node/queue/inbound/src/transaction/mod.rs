@@ -227,7 +227,7 @@ impl SessionHandler for Transaction<'_> {
         self.reason = Some("state");
     }
 
-    fn waits(&mut self, helo: &str) {
+    fn waits(&mut self, helo: Option<&str>) {
         self.arrival.note_helo(helo);
     }
 

@@ -253,7 +253,12 @@ impl Session {
 
     /// The client's name in EHLO or HELO, for the trace line.
     pub fn helo(&self) -> &str {
-        self.helo.as_deref().unwrap_or("unknown")
+        self.greeted_as().unwrap_or("unknown")
+    }
+
+    /// `None` before HELO or EHLO.
+    pub fn greeted_as(&self) -> Option<&str> {
+        self.helo.as_deref()
     }
 
     /// After [`Step::Rejected`]: the address in the rejected command.

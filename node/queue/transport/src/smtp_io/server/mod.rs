@@ -48,8 +48,8 @@ pub trait SessionHandler: Send {
     fn replica(&self) -> Option<Replica>;
     /// The last answer is replaced by a 4xx, because the state was old.
     fn on_old_state(&mut self) {}
-    /// The session waits for the client. `helo` is the name that the client has greeted with, or empty.
-    fn waits(&mut self, helo: &str) {
+    /// The session waits for the client. `helo` is the name that the client has greeted with.
+    fn waits(&mut self, helo: Option<&str>) {
         let _ = helo;
     }
     /// `None` closes the connection without an answer, because the outcome of the message is unknown.
@@ -213,7 +213,7 @@ pub async fn serve(
                 session.tls_started();
             }
             Step::NeedInput => {
-                handler.waits(session.helo());
+                handler.waits(session.greeted_as());
                 if session.is_idle() && *stop.borrow() {
                     session.shut_down(
                         "this server is shutting down; the other mail exchangers take your mail",
