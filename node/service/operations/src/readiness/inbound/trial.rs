@@ -1,7 +1,8 @@
 //! Tries port 25 of another node, at the addresses of its MX name.
 //!
-//! A failure may have its cause at this end: many hosters block outgoing port 25, and many NAT routers do not pass
-//! traffic from inside to their own public addresses (hairpinning). So a port counts as closed only if both are ruled out.
+//! A failure may have its cause at this end: many hosters block outgoing port 25, and many NAT routers and load balancers
+//! do not pass traffic from inside to their own public addresses (hairpinning). So a port counts as closed only if both
+//! are ruled out.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use holdfast_smtp::PORT;
 use holdfast_transport::primary::outbound::{self, Banner};
 use tokio::time::{Instant, timeout_at};
 
-use crate::readiness::mx_hosts::addresses_of;
+use crate::readiness::mx_hosts::{addresses_of, as_senders_see};
 use crate::readiness::port_25;
 
 /// The search for a witness ends so long after the request came.
@@ -65,7 +66,7 @@ async fn try_node(
         return Err(why);
     }
     let paths = banners.iter().map(async |(ip, banner)| match banner {
-        Banner::Missing(_) => doubt_about_path(&target, *ip).await,
+        Banner::Missing(_) => doubt_about_path(cluster, &target, *ip).await,
         _ => None,
     });
     let doubts = join_all(paths).await;
@@ -116,14 +117,15 @@ async fn read_banners(cluster: &Cluster, node: &Member) -> (Vec<(IpAddr, Banner)
     (join_all(known.into_iter().map(read)).await, unknown)
 }
 
-/// Why this node may be unable to reach the address at any port. Behind NAT, the node's cluster port shows that it can.
-async fn doubt_about_path(target: &Member, ip: IpAddr) -> Option<&'static str> {
+/// Why this node may be unable to reach the address at any port. The target's cluster port shows that it can.
+async fn doubt_about_path(cluster: &Cluster, target: &Member, ip: IpAddr) -> Option<&'static str> {
     let Some(source) = connect::source_address(ip) else {
         return Some("it has no route to that address");
     };
-    if is_public(source) && is_public(ip) {
-        return None;
-    }
+    let name = &ascii(&cluster.me().smtp_name);
+    let own = addresses_of(cluster.resolver(), name).await;
+    let own = as_senders_see(cluster, name, own).await.known;
+    let doubt = why_hairpinning_may_be_needed(source, &own, ip)?;
     let port = target.cluster_address.rsplit_once(':');
     if let Some(port) = port.and_then(|(_, port)| port.parse().ok())
         && connect::tcp((ip, port).into(), CONNECT_TIME_MAX)
@@ -132,7 +134,22 @@ async fn doubt_about_path(target: &Member, ip: IpAddr) -> Option<&'static str> {
     {
         return None;
     }
-    Some("it is behind NAT, and does not reach the cluster port at that address either")
+    Some(doubt)
+}
+
+/// `source` is where this node's connection to `ip` comes from, and `own` are the addresses of its MX name.
+fn why_hairpinning_may_be_needed(
+    source: IpAddr,
+    own: &[IpAddr],
+    ip: IpAddr,
+) -> Option<&'static str> {
+    if !is_public(source) || !is_public(ip) {
+        Some("it is behind NAT, and does not reach the cluster port at that address either")
+    } else {
+        let shared =
+            "it has that address too, and a load balancer may not pass traffic from its backends";
+        own.contains(&ip).then_some(shared)
+    }
 }
 
 /// The places at which this node has just got a reply from port 25.
@@ -216,6 +233,20 @@ impl Witnesses {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_proves_nothing_behind_nat_or_behind_the_same_load_balancer() {
+        for (source, own, failed, is_in_doubt) in [
+            ("192.0.2.1", "192.0.2.1", "192.0.2.2", false),
+            ("192.0.2.101", "192.0.2.1", "192.0.2.2", false),
+            ("10.0.0.1", "192.0.2.1", "192.0.2.2", true),
+            ("192.0.2.1", "192.0.2.50", "192.0.2.50", true),
+        ] {
+            let [source, own, failed] = [source, own, failed].map(|ip| ip.parse().unwrap());
+            let doubt = why_hairpinning_may_be_needed(source, &[own], failed);
+            assert_eq!(doubt.is_some(), is_in_doubt, "{source} {own} {failed}");
+        }
+    }
 
     #[test]
     fn a_witness_counts_only_where_the_hoster_would_have_blocked_it_too() {
