@@ -17,8 +17,8 @@ use crate::status::reports::ANSWER_TIME_MAX;
 
 const TEST_EVERY: Duration = Duration::from_secs(60);
 
-/// The pause after a failure, so that a repair shows soon.
-const RETEST_AFTER: Duration = Duration::from_secs(5);
+/// After a failure, so that a repair shows soon.
+const RETEST_EVERY: Duration = Duration::from_secs(5);
 
 /// An attempt that fails at once is repeated for this time.
 const RETRY_TIME: Duration = Duration::from_secs(3);
@@ -30,7 +30,7 @@ const OPEN_TIME_MAX: Duration = Duration::from_secs(7);
 pub(super) async fn run(replica: &Replica, node: u64) {
     let mut due = Instant::now() + TEST_EVERY;
     loop {
-        sleep(RETEST_AFTER).await;
+        replica.0.check_timer.tick_every(RETEST_EVERY).await;
         if Instant::now() >= due || replica.0.links.has_connect_failure(node) {
             due = Instant::now() + TEST_EVERY;
             test(replica, node).await;

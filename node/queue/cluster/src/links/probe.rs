@@ -219,7 +219,7 @@ fn all_rows(replica: &Replica) -> Vec<wire::LinkRow> {
 async fn log_changes(replica: &Replica, node: u64) {
     let mut logged = None;
     loop {
-        sleep(SMALL_EVERY).await;
+        replica.0.check_timer.tick_every(SMALL_EVERY).await;
         let lack = replica.link_table().lack(replica.me().id.0, node);
         if std::mem::replace(&mut logged, lack) == lack {
             continue;

@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_secs(300);
 pub(super) async fn run(replica: &Replica, node: u64) {
     let connections = LAST_BYTES.map(|(purpose, last_bytes)| async move {
         loop {
-            sleep(CHECK_EVERY).await;
+            replica.0.check_timer.tick_every(CHECK_EVERY).await;
             if let Some(round_trip) = replica.0.placement.round_trip(node)
                 && (replica.0.peers.statistics(node, purpose)).take_new_bbr_connection()
             {

@@ -1,5 +1,5 @@
-//! One timer for the checks that a node makes four times a second. Waking up costs an idle node more than the checks
-//! do, so they all run at the same instants.
+//! One timer for a node's frequent checks. Waking up costs an idle node more than the checks do, so they run at the
+//! same instants.
 
 use std::time::Duration;
 
@@ -19,10 +19,15 @@ impl CheckTimer {
         }
     }
 
-    /// Waits for the next check. Checks that the caller has missed are skipped.
+    /// For the checks that run four times a second.
     pub(crate) async fn tick(&self) {
+        self.tick_every(CHECK_EVERY).await;
+    }
+
+    /// Waits for the next multiple of `period`. Ticks that the caller has missed are skipped.
+    pub(crate) async fn tick_every(&self, period: Duration) {
         let now = Instant::now();
-        let since_last = (now - self.started).as_nanos() % CHECK_EVERY.as_nanos();
-        sleep_until(now + CHECK_EVERY - Duration::from_nanos(since_last as u64)).await;
+        let since_last = (now - self.started).as_nanos() % period.as_nanos();
+        sleep_until(now + period - Duration::from_nanos(since_last as u64)).await;
     }
 }
