@@ -33,7 +33,10 @@ const BY_ERRNO: [(Errno, Severity); 13] = [
     // written.
     (Errno::IO, Final),
     // The disk had no free block, so nothing was written.
-    (Errno::NOSPC, Waits("the disk is full; free some space")),
+    (
+        Errno::NOSPC,
+        Waits("the disk is full; free some space or inodes"),
+    ),
     (
         Errno::DQUOT,
         Waits("the disk quota is used up; free some space, or raise the quota"),
@@ -110,7 +113,7 @@ mod tests {
             ("Disk quota exceeded (os error 122)", quota),
             (
                 "IO error: No space left on device: While fsync: /d/ledger/000004.log: No space left on device",
-                Waits("the disk is full; free some space"),
+                Waits("the disk is full; free some space or inodes"),
             ),
             (
                 "IO error: While fsync: /d/ledger/000004.log: Input/output error",

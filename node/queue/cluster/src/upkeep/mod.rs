@@ -93,7 +93,11 @@ pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
                 } else {
                     "the disk has enough free space again"
                 };
-                tracing::warn!(free_bytes = space.free, "{text}");
+                tracing::warn!(
+                    free_bytes = space.free,
+                    free_inodes = space.inodes_free,
+                    "{text}"
+                );
             }
         }
         Err(error) => tracing::error!("cannot read the free disk space: {error}"),
