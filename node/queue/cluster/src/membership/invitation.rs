@@ -256,24 +256,25 @@ mod tests {
     /// Accepts one connection to `node`, and cuts it as soon as `is_time` is true. Nothing that the node sends
     /// after the TLS handshake gets through.
     async fn cut_line(node: &str, mut is_time: impl FnMut() -> bool + Send + 'static) -> String {
-        const HELLO_BYTES_MAX: usize = 1000;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let mut node = tokio::net::TcpStream::connect(node).await.unwrap();
         tokio::spawn(async move {
             let (mut caller, _) = listener.accept().await.unwrap();
             let (mut to_node, mut from_node) = ([0; 4096], [0; 4096]);
-            let mut asked = 0;
+            // In TLS 1.3, the handshake ends with the caller's second flight.
+            let (mut has_answered, mut is_secured) = (false, false);
             while !is_time() {
                 tokio::select! {
                     read = caller.read(&mut to_node) => {
                         let read = read.unwrap();
-                        asked += read;
+                        is_secured = has_answered;
                         node.write_all(&to_node[..read]).await.unwrap();
                     }
                     read = node.read(&mut from_node) => {
                         let read = read.unwrap();
-                        if asked < HELLO_BYTES_MAX {
+                        has_answered = true;
+                        if !is_secured {
                             caller.write_all(&from_node[..read]).await.unwrap();
                         }
                     }
@@ -363,6 +364,7 @@ mod tests {
         let Err(MembershipError::InDoubt(reported)) = reported else {
             panic!("{:?}", reported.err());
         };
+        assert_eq!(replica.members().len(), 2);
         let reported = reported.text();
         assert!(reported.contains("the token may be used up"), "{reported}");
         assert!(
