@@ -175,14 +175,6 @@ pub(super) fn disk(config: &Config) -> Vec<Check> {
             ),
             "free some space or inodes, and run this again",
         ),
-        Err(error) if error.kind() == io::ErrorKind::StorageFull => Check::warn(
-            "fsync",
-            format!(
-                "not measured, because the disk of {} is full",
-                dir.display()
-            ),
-            "free some space or inodes, and run this again",
-        ),
         Err(error) => Check::fault(
             "fsync",
             format!("cannot write in {}: {error}", dir.display()),
