@@ -42,7 +42,7 @@ const LISTED_MAX: usize = 10;
 
 /// The kinds of events that are red: a node or a domain takes no mail, or mail is in danger. A cause comes before its
 /// consequences.
-const CRITICAL: [&str; 19] = [
+const CRITICAL: [&str; 20] = [
     "quorum_lost",
     "stalled",
     "node_diverged",
@@ -52,6 +52,7 @@ const CRITICAL: [&str; 19] = [
     "disk_full",
     "node_cut_off",
     "node_closed",
+    "port_25_unreachable",
     "message_unreadable",
     "message_damaged",
     "unprotected",
