@@ -27,7 +27,7 @@ use holdfast_mail::ip::network::enclosing_networks;
 use holdfast_mail::{Address, Domain, Network, mutant};
 use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_smtp::client::{Fate, RecipientResult};
+use holdfast_smtp::client::{RcptStatus, RecipientResult};
 use holdfast_system::spawn;
 use holdfast_transport::primary::callout;
 use holdfast_transport::primary::reversed::ReversedConnections;
@@ -228,9 +228,9 @@ impl RecipientVerification {
 
     /// Records the answers in the ledger, and returns the result for the recipient.
     async fn note(&self, address: &Address, domain: &Domain, answers: &Answers) -> Answer {
-        let is_decided = |result: &&RecipientResult| result.fate != Fate::Deferred;
+        let is_decided = |result: &&RecipientResult| result.fate != RcptStatus::Deferred;
         if let Some(invented) = answers.invented.as_ref().filter(is_decided) {
-            let takes = invented.fate == Fate::Known;
+            let takes = invented.fate == RcptStatus::Known;
             self.cache_answer(domain, "", takes, &invented.reply).await;
             // The primary accepts every address, so its answer about one means nothing.
             if takes {
@@ -243,15 +243,15 @@ impl RecipientVerification {
         let is_full = *about == Some(Subject::Mailbox)
             && MailboxState::from_reply(reply) == Some(MailboxState::Full);
         match fate {
-            Fate::Known => {
+            RcptStatus::Known => {
                 self.cache_answer(domain, address.local(), true, reply)
                     .await;
                 Answer::Taken
             }
-            Fate::Refused if self.is_doubtful(address, domain) => Answer::Silent(format!(
+            RcptStatus::Refused if self.is_doubtful(address, domain) => Answer::Silent(format!(
                 "the primary has just come back, and may not have all its recipients yet: {reply}"
             )),
-            Fate::Refused => {
+            RcptStatus::Refused => {
                 if is_lower_case(address.local()) {
                     self.cache_answer(domain, address.local(), false, reply)
                         .await;
@@ -259,10 +259,10 @@ impl RecipientVerification {
                 Answer::Unknown
             }
             // The mailbox may have room again in a moment, so this is not recorded.
-            Fate::Deferred if is_full => Answer::Full {
+            RcptStatus::Deferred if is_full => Answer::Full {
                 for_now: reply.starts_with('4'),
             },
-            Fate::Delivered | Fate::Deferred => Answer::Silent(reply.clone()),
+            RcptStatus::Delivered | RcptStatus::Deferred => Answer::Silent(reply.clone()),
         }
     }
 

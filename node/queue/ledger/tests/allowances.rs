@@ -7,8 +7,8 @@ use holdfast_ledger::customers::allowance;
 use holdfast_ledger::customers::allowance::{ACTS_PER_DAY, Allowance, BOUNCES_PER_HOUR, Bound};
 use holdfast_ledger::customers::inbox::{ALIASES_MAX, ALL_ALIASES_MAX};
 use holdfast_ledger::{
-    Batch, Command, Disposal, Member, MemoryKv, Outcome, PolicyChange, Primary, REPORT_KEPT,
-    Refusal, Reply, Verdict, apply_batch, level, query,
+    AttemptResult, AttemptStatus, Batch, Command, Disposal, Member, MemoryKv, PolicyChange,
+    Primary, REPORT_KEPT, Refusal, Reply, apply_batch, level, query,
 };
 use holdfast_mail::{
     Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, ReversePath, Timestamp,
@@ -304,10 +304,10 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
         let victim = format!("v{number}@victims.example");
         let message = world.accept(ReversePath::Mailbox(address(&victim)), 10);
         let reply = "550 5.1.1 Claim your prize".to_owned();
-        let outcomes = vec![Outcome {
+        let outcomes = vec![AttemptResult {
             message,
             recipient: 0,
-            verdict: Verdict::Refused,
+            verdict: AttemptStatus::Refused,
             reply,
         }];
         world.enter(Command::Settle {
@@ -354,10 +354,10 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
 
     for message in messages {
         world.dispose("nick", Disposal::Redeliver, &[message]);
-        let outcomes = vec![Outcome {
+        let outcomes = vec![AttemptResult {
             message,
             recipient: 0,
-            verdict: Verdict::Delivered,
+            verdict: AttemptStatus::Delivered,
             reply: "250 ok".to_owned(),
         }];
         world.enter(Command::Settle {

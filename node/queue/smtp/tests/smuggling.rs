@@ -236,7 +236,7 @@ fn brought(pieces: &[&[u8]], way: Way) -> (Vec<u8>, bool) {
             },
             client::Step::Outcome(outcome) => {
                 let fate = outcome.results[0].fate;
-                delivered = fate == client::Fate::Delivered;
+                delivered = fate == client::RcptStatus::Delivered;
             }
             client::Step::Closed(_) => return (wire, delivered),
         }

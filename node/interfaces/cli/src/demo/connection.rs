@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_mail::{Address, BodyRef, BodyType, Envelope, MessageId, Recipient, ReversePath};
-use holdfast_smtp::client::{Mail, Options, Outcome, RecipientResult, Session, Step, Tls};
+use holdfast_smtp::client::{Mail, Options, RecipientResult, Session, SmtpResult, Step, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -68,7 +68,7 @@ impl Connection {
     }
 
     /// Runs the session until it is idle, or has the outcome of the message whose content is `text`.
-    async fn drive(&mut self, text: &[u8]) -> io::Result<Option<Outcome>> {
+    async fn drive(&mut self, text: &[u8]) -> io::Result<Option<SmtpResult>> {
         let mut input = [0; 1024];
         loop {
             match self.session.next() {

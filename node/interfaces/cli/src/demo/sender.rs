@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use holdfast_smtp::client::{Fate, RecipientResult};
+use holdfast_smtp::client::{RcptStatus, RecipientResult};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -55,7 +55,7 @@ pub(crate) async fn run(outbox: Arc<Outbox>, tally: Arc<Tally>, preferred: usize
             let at = (preferred + attempt) % connections.len();
             let results = try_once(&mut connections[at], outbox.exchangers[at], &to, &text).await;
             match results.as_deref() {
-                Ok([result]) if result.fate == Fate::Delivered => {
+                Ok([result]) if result.fate == RcptStatus::Delivered => {
                     tally.accepted(number);
                     break;
                 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Outcome, Reply, Verdict, query};
+use holdfast_ledger::{AttemptResult, AttemptStatus, Command, Reply, query};
 use holdfast_mail::{BodyRef, Domain, MessageId};
 use holdfast_system::spawn;
 use tokio::time::{Instant, sleep};
@@ -62,10 +62,10 @@ async fn deliver(replica: Replica, history: Shared) {
                 }
                 let id = entry.message;
                 history.lock().took(id, &content);
-                outcomes.push(Outcome {
+                outcomes.push(AttemptResult {
                     message: id,
                     recipient: 0,
-                    verdict: Verdict::Delivered,
+                    verdict: AttemptStatus::Delivered,
                     reply: "250 2.0.0 taken".into(),
                 });
             }

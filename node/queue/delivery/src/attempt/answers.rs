@@ -3,7 +3,7 @@
 //! Pure.
 
 use holdfast_mail::answer::{Demand, Subject, is_about_the_sender};
-use holdfast_smtp::client::{Fate, Outcome, RecipientResult};
+use holdfast_smtp::client::{RcptStatus, RecipientResult, SmtpResult};
 
 use crate::queue::Job;
 
@@ -18,7 +18,7 @@ pub(crate) fn recipients_at_once(max: usize, job: &Job) -> usize {
 }
 
 /// Whether the primary accepted the message for none of several recipients, because of their number.
-pub(crate) fn are_too_many(outcome: &Outcome) -> bool {
+pub(crate) fn are_too_many(outcome: &SmtpResult) -> bool {
     outcome.results.len() > 1 && outcome.results.iter().all(is_excess_recipient)
 }
 
@@ -28,7 +28,7 @@ fn is_excess_recipient(result: &RecipientResult) -> bool {
 
 /// Removes and returns the recipients that got "too many recipients". Returns none if all of them got that reply,
 /// because another transaction would get it again.
-pub(crate) fn take_excess_recipients(outcome: &mut Outcome) -> Vec<u32> {
+pub(crate) fn take_excess_recipients(outcome: &mut SmtpResult) -> Vec<u32> {
     if outcome.connection_failed || outcome.results.iter().all(is_excess_recipient) {
         return Vec::new();
     }
@@ -40,7 +40,7 @@ pub(crate) fn take_excess_recipients(outcome: &mut Outcome) -> Vec<u32> {
 
 /// Makes a 5xx about this node final, because an external server will not exempt the cluster, and the sender must be
 /// told. A relay's demand for a login, TLS or another sender stays temporary: our operator can meet it.
-pub(crate) fn judge_external(outcome: &mut Outcome, is_relay: bool) {
+pub(crate) fn judge_external(outcome: &mut SmtpResult, is_relay: bool) {
     use Demand::{AnySender, Login, OwnDomain, Tls};
     for result in &mut outcome.results {
         let is_final = match result.about {
@@ -48,28 +48,28 @@ pub(crate) fn judge_external(outcome: &mut Outcome, is_relay: bool) {
             about => matches!(about, Some(Subject::Us(_))),
         };
         if is_final && result.reply.starts_with('5') {
-            result.fate = Fate::Refused;
+            result.fate = RcptStatus::Refused;
         }
     }
 }
 
 /// Defers submitted mail whose sender the primary refuses. A primary may demand a login from its own users.
-pub(crate) fn judge_submitted(outcome: &mut Outcome) {
+pub(crate) fn judge_submitted(outcome: &mut SmtpResult) {
     for result in &mut outcome.results {
-        if result.fate == Fate::Refused && is_about_the_sender(&result.reply) {
-            result.fate = Fate::Deferred;
+        if result.fate == RcptStatus::Refused && is_about_the_sender(&result.reply) {
+            result.fate = RcptStatus::Deferred;
             result.about = Some(Subject::Us(Demand::OwnSender));
         }
     }
 }
 
 /// A primary that objects to the SPF or DMARC of a forged sender is right. It would say the same without a forwarder.
-pub(crate) fn judge_forged(outcome: &mut Outcome) {
+pub(crate) fn judge_forged(outcome: &mut SmtpResult) {
     for result in &mut outcome.results {
         if result.about == Some(Subject::Us(Demand::SenderPolicy)) {
             result.about = Some(Subject::Message);
             if result.reply.starts_with('5') {
-                result.fate = Fate::Refused;
+                result.fate = RcptStatus::Refused;
             }
         }
     }
@@ -88,8 +88,8 @@ mod tests {
         job
     }
 
-    fn outcome(results: Vec<RecipientResult>) -> Outcome {
-        Outcome {
+    fn outcome(results: Vec<RecipientResult>) -> SmtpResult {
+        SmtpResult {
             results,
             in_doubt: false,
             connection_failed: false,
@@ -98,10 +98,10 @@ mod tests {
         }
     }
 
-    fn deferred(reply: &str, about: Option<Subject>) -> Outcome {
+    fn deferred(reply: &str, about: Option<Subject>) -> SmtpResult {
         outcome(vec![RecipientResult {
             recipient: 0,
-            fate: Fate::Deferred,
+            fate: RcptStatus::Deferred,
             about,
             reply: reply.to_owned(),
         }])
@@ -112,28 +112,31 @@ mod tests {
         for (reply, fate) in [
             (
                 "553 5.7.1 <omar@a.example>: Sender address rejected: not logged in",
-                Fate::Deferred,
+                RcptStatus::Deferred,
             ),
             (
                 "554 5.7.1 <omar@a.example>: Sender address rejected: Access denied",
-                Fate::Deferred,
+                RcptStatus::Deferred,
             ),
             (
                 "550 5.7.60 SMTP; Client does not have permissions to send as this sender",
-                Fate::Deferred,
+                RcptStatus::Deferred,
             ),
             (
                 "550 Mail from our own domain must be authenticated",
-                Fate::Deferred,
+                RcptStatus::Deferred,
             ),
             (
                 "550 5.1.1 <kim@a.example>: Recipient address rejected: User unknown",
-                Fate::Refused,
+                RcptStatus::Refused,
             ),
-            ("552 5.3.4 Message size exceeds fixed limit", Fate::Refused),
+            (
+                "552 5.3.4 Message size exceeds fixed limit",
+                RcptStatus::Refused,
+            ),
         ] {
             let mut refused = deferred(reply, Some(Subject::Message));
-            refused.results[0].fate = Fate::Refused;
+            refused.results[0].fate = RcptStatus::Refused;
             judge_submitted(&mut refused);
             assert_eq!(refused.results[0].fate, fate, "{reply}");
         }
@@ -164,8 +167,8 @@ mod tests {
             let result = |(recipient, about): (u32, &Option<Subject>)| RecipientResult {
                 recipient,
                 fate: match about {
-                    Some(_) => Fate::Deferred,
-                    None => Fate::Delivered,
+                    Some(_) => RcptStatus::Deferred,
+                    None => RcptStatus::Delivered,
                 },
                 about: *about,
                 reply: String::new(),
@@ -189,10 +192,10 @@ mod tests {
         let by_demand = Some(Subject::Us(Demand::SenderPolicy));
         let by_rate = Some(Subject::MailboxRate);
         for (reply, about, fate) in [
-            ("550 5.7.26 unauthenticated", by_demand, Fate::Refused),
-            ("451 4.7.24 suspicious SPF", by_demand, Fate::Deferred),
-            ("550 5.2.1 too fast", by_rate, Fate::Deferred),
-            ("the connection was lost", None, Fate::Deferred),
+            ("550 5.7.26 unauthenticated", by_demand, RcptStatus::Refused),
+            ("451 4.7.24 suspicious SPF", by_demand, RcptStatus::Deferred),
+            ("550 5.2.1 too fast", by_rate, RcptStatus::Deferred),
+            ("the connection was lost", None, RcptStatus::Deferred),
         ] {
             let mut outcome = deferred(reply, about);
             judge_external(&mut outcome, false);
@@ -206,10 +209,18 @@ mod tests {
             (
                 "550 5.7.1 rejected by DMARC policy",
                 Demand::SenderPolicy,
-                Fate::Refused,
+                RcptStatus::Refused,
             ),
-            ("451 4.7.1 DMARC", Demand::SenderPolicy, Fate::Deferred),
-            ("554 5.7.1 blocklisted", Demand::Reputation, Fate::Deferred),
+            (
+                "451 4.7.1 DMARC",
+                Demand::SenderPolicy,
+                RcptStatus::Deferred,
+            ),
+            (
+                "554 5.7.1 blocklisted",
+                Demand::Reputation,
+                RcptStatus::Deferred,
+            ),
         ] {
             let mut outcome = deferred(reply, Some(Subject::Us(demand)));
             judge_forged(&mut outcome);
@@ -222,6 +233,6 @@ mod tests {
         let about = Some(Subject::Us(Demand::AnySender));
         let mut outcome = deferred("553 5.7.1 not owned by user", about);
         judge_external(&mut outcome, true);
-        assert_eq!(outcome.results[0].fate, Fate::Deferred);
+        assert_eq!(outcome.results[0].fate, RcptStatus::Deferred);
     }
 }

@@ -14,11 +14,11 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
 use holdfast_ledger::level::{DOUBTS, FATES, ROUNDS, TIMED_REFUSALS};
 use holdfast_ledger::query::Leaving;
-use holdfast_ledger::{Outcome as Settled, Verdict};
+use holdfast_ledger::{AttemptResult as Settled, AttemptStatus};
 use holdfast_mail::answer::{Subject, is_spam, names_unknown_mailbox};
 use holdfast_mail::routing::retry;
 use holdfast_mail::{Envelope, MessageId, Proof};
-use holdfast_smtp::client::{Fate, Mail, Outcome, RecipientResult};
+use holdfast_smtp::client::{Mail, RcptStatus, RecipientResult, SmtpResult};
 use holdfast_system::{failpoint, select};
 use holdfast_transport::primary::original_client;
 use holdfast_transport::primary::target::NextHop;
@@ -205,11 +205,11 @@ impl Attempt {
         attempt
     }
 
-    fn add(&mut self, outcome: Outcome, has_dsn: bool) {
+    fn add(&mut self, outcome: SmtpResult, has_dsn: bool) {
         let relayed = outcome
             .results
             .iter()
-            .filter(|it| it.fate == Fate::Delivered && !has_dsn);
+            .filter(|it| it.fate == RcptStatus::Delivered && !has_dsn);
         self.without_dsn.extend(relayed.map(|it| it.recipient));
         self.in_doubt |= outcome.in_doubt;
         self.connection_failed |= outcome.connection_failed;
@@ -219,7 +219,10 @@ impl Attempt {
 
     /// The first deferral whose reply is about this node, such as a blocklist entry.
     pub(super) fn about_us(&self) -> Option<(Subject, &str)> {
-        let mut deferred = self.results.iter().filter(|it| it.fate == Fate::Deferred);
+        let mut deferred = self
+            .results
+            .iter()
+            .filter(|it| it.fate == RcptStatus::Deferred);
         deferred.find_map(|result| {
             let about = result
                 .about
@@ -229,12 +232,17 @@ impl Attempt {
     }
 
     pub(super) fn has_deferred(&self) -> bool {
-        self.results.iter().any(|it| it.fate == Fate::Deferred)
+        self.results
+            .iter()
+            .any(|it| it.fate == RcptStatus::Deferred)
     }
 
     /// Whether each deferral is an answer about this message or its mailbox.
     pub(super) fn may_be_greylisted(&self) -> bool {
-        let mut deferred = self.results.iter().filter(|it| it.fate == Fate::Deferred);
+        let mut deferred = self
+            .results
+            .iter()
+            .filter(|it| it.fate == RcptStatus::Deferred);
         self.has_deferred() && deferred.all(|it| it.about.is_some_and(Subject::may_end_mail))
     }
 
@@ -244,7 +252,7 @@ impl Attempt {
             && self
                 .results
                 .iter()
-                .any(|it| it.fate == Fate::Deferred && it.about.is_none())
+                .any(|it| it.fate == RcptStatus::Deferred && it.about.is_none())
     }
 
     pub(super) fn is_throttled(&self) -> bool {
@@ -268,7 +276,7 @@ impl Attempt {
             if self.results.iter().all(|it| it.recipient != rcpt.recipient) {
                 self.results.push(RecipientResult {
                     recipient: rcpt.recipient,
-                    fate: Fate::Deferred,
+                    fate: RcptStatus::Deferred,
                     about: None,
                     reply: why.to_owned(),
                 });
@@ -281,7 +289,9 @@ impl Attempt {
     pub(super) fn progress(&self, job: &Job, is_external: bool) -> Progress {
         let is_answered = |result: &&RecipientResult| {
             let is_rate = matches!(result.about, Some(Subject::MailboxRate | Subject::Rate));
-            result.fate != Fate::Deferred || self.in_doubt || !(self.connection_failed || is_rate)
+            result.fate != RcptStatus::Deferred
+                || self.in_doubt
+                || !(self.connection_failed || is_rate)
         };
         let answered = self.results.iter().filter(is_answered);
         let answered: Vec<u32> = answered.map(|result| result.recipient).collect();
@@ -305,27 +315,31 @@ impl Attempt {
         self,
         message: MessageId,
         level: u32,
-        deferral: Verdict,
+        deferral: AttemptStatus,
     ) -> Vec<Settled> {
         let in_doubt = self.in_doubt && level >= DOUBTS;
         let outcome = |result: RecipientResult| Settled {
             message,
             recipient: result.recipient,
             verdict: match result.fate {
-                Fate::Delivered if self.without_dsn.contains(&result.recipient) => Verdict::Relayed,
-                Fate::Delivered => Verdict::Delivered,
-                Fate::Deferred if in_doubt => Verdict::InDoubt,
-                Fate::Deferred | Fate::Known => deferral,
-                Fate::Refused if level >= FATES && is_spam(&result.reply) => Verdict::RefusedAsSpam,
-                Fate::Refused if level >= ROUNDS && is_for_all_nodes(&result) => {
-                    Verdict::RefusedForAll
+                RcptStatus::Delivered if self.without_dsn.contains(&result.recipient) => {
+                    AttemptStatus::Relayed
                 }
-                Fate::Refused
+                RcptStatus::Delivered => AttemptStatus::Delivered,
+                RcptStatus::Deferred if in_doubt => AttemptStatus::InDoubt,
+                RcptStatus::Deferred | RcptStatus::Known => deferral,
+                RcptStatus::Refused if level >= FATES && is_spam(&result.reply) => {
+                    AttemptStatus::RefusedAsSpam
+                }
+                RcptStatus::Refused if level >= ROUNDS && is_for_all_nodes(&result) => {
+                    AttemptStatus::RefusedForAll
+                }
+                RcptStatus::Refused
                     if level >= TIMED_REFUSALS && result.about == Some(Subject::Mailbox) =>
                 {
-                    Verdict::RefusedRecipient
+                    AttemptStatus::RefusedRecipient
                 }
-                Fate::Refused => Verdict::Refused,
+                RcptStatus::Refused => AttemptStatus::Refused,
             },
             reply: result.reply,
         };
@@ -378,16 +392,16 @@ fn note(
     state: &DeliveryState,
     connection: &Connection,
     envelope: &Envelope,
-    outcome: &Outcome,
+    outcome: &SmtpResult,
     took: Duration,
 ) {
     let mut answers: Vec<(&str, &str, Vec<String>)> = Vec::new();
     for result in &outcome.results {
         let kind = match result.fate {
-            Fate::Delivered => "delivered",
-            Fate::Deferred | Fate::Known if outcome.in_doubt => "in_doubt",
-            Fate::Deferred | Fate::Known => "deferred",
-            Fate::Refused => "rejected",
+            RcptStatus::Delivered => "delivered",
+            RcptStatus::Deferred | RcptStatus::Known if outcome.in_doubt => "in_doubt",
+            RcptStatus::Deferred | RcptStatus::Known => "deferred",
+            RcptStatus::Refused => "rejected",
         };
         let to = envelope.recipients.get(result.recipient as usize);
         let to = to.map(|to| to.address.to_string());
@@ -412,12 +426,12 @@ fn note(
     }
 }
 
-fn log(state: &DeliveryState, connection: &Connection, envelope: &Envelope, outcome: &Outcome) {
+fn log(state: &DeliveryState, connection: &Connection, envelope: &Envelope, outcome: &SmtpResult) {
     let counters = &state.counters;
-    let count = |fate: Fate| outcome.results.iter().filter(|r| r.fate == fate).count();
-    let delivered = count(Fate::Delivered);
-    let deferred = count(Fate::Deferred);
-    let refused = count(Fate::Refused);
+    let count = |fate: RcptStatus| outcome.results.iter().filter(|r| r.fate == fate).count();
+    let delivered = count(RcptStatus::Delivered);
+    let deferred = count(RcptStatus::Deferred);
+    let refused = count(RcptStatus::Refused);
     counters.delivered.inc_by(delivered as u64);
     if delivered > 0 {
         state.cluster().activity().delivered();
@@ -428,9 +442,9 @@ fn log(state: &DeliveryState, connection: &Connection, envelope: &Envelope, outc
         .results
         .iter()
         .max_by_key(|result| match result.fate {
-            Fate::Delivered => 0,
-            Fate::Deferred | Fate::Known => 1,
-            Fate::Refused => 2,
+            RcptStatus::Delivered => 0,
+            RcptStatus::Deferred | RcptStatus::Known => 1,
+            RcptStatus::Refused => 2,
         })
         .map_or("", |result| result.reply.as_str());
     tracing::info!(
@@ -452,7 +466,7 @@ mod tests {
     use super::*;
     use crate::tests::rows::job;
 
-    fn result(recipient: u32, fate: Fate, about: Option<Subject>) -> RecipientResult {
+    fn result(recipient: u32, fate: RcptStatus, about: Option<Subject>) -> RecipientResult {
         RecipientResult {
             recipient,
             fate,
@@ -478,30 +492,30 @@ mod tests {
         let spam = "550 5.7.1 Message rejected as spam";
         let unknown = "550 5.1.1 No such user";
         for (reply, level, verdict) in [
-            (spam, FATES, Verdict::RefusedAsSpam),
-            (spam, FATES - 1, Verdict::Refused),
-            (unknown, FATES, Verdict::Refused),
-            (unknown, ROUNDS, Verdict::RefusedForAll),
+            (spam, FATES, AttemptStatus::RefusedAsSpam),
+            (spam, FATES - 1, AttemptStatus::Refused),
+            (unknown, FATES, AttemptStatus::Refused),
+            (unknown, ROUNDS, AttemptStatus::RefusedForAll),
             (
                 "554 5.7.1 Recipient address rejected: Access denied",
                 ROUNDS,
-                Verdict::Refused,
+                AttemptStatus::Refused,
             ),
             (
                 "550 5.4.1 Access denied",
                 TIMED_REFUSALS,
-                Verdict::RefusedRecipient,
+                AttemptStatus::RefusedRecipient,
             ),
         ] {
             let refused = RecipientResult {
                 reply: reply.to_owned(),
-                ..result(0, Fate::Refused, Some(Subject::Mailbox))
+                ..result(0, RcptStatus::Refused, Some(Subject::Mailbox))
             };
             let attempt = Attempt {
                 results: vec![refused],
                 ..Attempt::default()
             };
-            let outcomes = attempt.outcomes(MessageId(1), level, Verdict::Deferred);
+            let outcomes = attempt.outcomes(MessageId(1), level, AttemptStatus::Deferred);
             assert_eq!(outcomes[0].verdict, verdict);
         }
     }
@@ -510,10 +524,10 @@ mod tests {
     fn a_deferral_lets_later_mail_go_and_a_rate_limit_does_not() {
         let attempt = Attempt {
             results: vec![
-                result(0, Fate::Delivered, None),
-                result(1, Fate::Deferred, Some(Subject::Mailbox)),
-                result(2, Fate::Deferred, Some(Subject::MailboxRate)),
-                result(3, Fate::Refused, Some(Subject::Mailbox)),
+                result(0, RcptStatus::Delivered, None),
+                result(1, RcptStatus::Deferred, Some(Subject::Mailbox)),
+                result(2, RcptStatus::Deferred, Some(Subject::MailboxRate)),
+                result(3, RcptStatus::Refused, Some(Subject::Mailbox)),
             ],
             ..Attempt::default()
         };
@@ -525,7 +539,7 @@ mod tests {
     #[test]
     fn a_broken_connection_counts_against_a_message_as_far_as_the_primary_has_seen_it() {
         let broken = |is_begun, in_doubt| Attempt {
-            results: vec![result(0, Fate::Deferred, None)],
+            results: vec![result(0, RcptStatus::Deferred, None)],
             connection_failed: true,
             is_begun,
             in_doubt,

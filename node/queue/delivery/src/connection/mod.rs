@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use holdfast_ledger::{KvError, Outcome, Seq, Verdict, level, query};
+use holdfast_ledger::{AttemptResult, AttemptStatus, KvError, Seq, level, query};
 use holdfast_mail::Envelope;
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::routing::retry;
@@ -165,13 +165,13 @@ impl DeliveryConnection {
             if let Some(job) = state.take() {
                 let message = job.entry.message;
                 tracing::info!(msg = %message, domain = %state.domain(), reply, "no server accepts it");
-                let refuse = |recipient: &u32| Outcome {
+                let refuse = |recipient: &u32| AttemptResult {
                     message,
                     recipient: *recipient,
                     verdict: if state.level() >= level::ROUNDS {
-                        Verdict::RefusedForAll
+                        AttemptStatus::RefusedForAll
                     } else {
-                        Verdict::Refused
+                        AttemptStatus::Refused
                     },
                     reply: reply.clone(),
                 };
@@ -457,7 +457,7 @@ impl DeliveryConnection {
     }
 
     /// Ends the attempt, so the next message of its lines may go. This message stays busy until it is recorded.
-    fn report(&self, job: Job, progress: &Progress, outcomes: Vec<Outcome>, after: After) {
+    fn report(&self, job: Job, progress: &Progress, outcomes: Vec<AttemptResult>, after: After) {
         let row = job.entry;
         let now = Instant::now();
         self.state.queue_state().finished(row.seq, progress, now);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{Command, Outcome, REPLY_TEXT_BYTES_MAX, Refusal, Reply};
+use holdfast_ledger::{AttemptResult, Command, REPLY_TEXT_BYTES_MAX, Refusal, Reply};
 use holdfast_mail::MessageId;
 use holdfast_system::{failpoint, select};
 use tokio::sync::mpsc;
@@ -59,7 +59,7 @@ const VIEW_POLL_MAX: Duration = Duration::from_millis(100);
 pub(crate) struct Report {
     /// The row as it was when the message was taken.
     pub(crate) row: QueueEntry,
-    pub(crate) outcomes: Vec<Outcome>,
+    pub(crate) outcomes: Vec<AttemptResult>,
     pub(crate) after: After,
 }
 
@@ -146,8 +146,8 @@ fn undelivered(report: &Report) -> Vec<u32> {
 }
 
 /// The outcomes in the order of the messages, in pieces that fit into a proposal.
-fn proposals(batch: &mut [Report]) -> Vec<Vec<Outcome>> {
-    let mut pieces: Vec<Vec<Outcome>> = Vec::new();
+fn proposals(batch: &mut [Report]) -> Vec<Vec<AttemptResult>> {
+    let mut pieces: Vec<Vec<AttemptResult>> = Vec::new();
     let mut bytes = 0;
     for report in batch {
         let outcomes = std::mem::take(&mut report.outcomes);
@@ -245,7 +245,7 @@ fn is_as_taken(taken: &QueueEntry, now: &QueueEntry) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::Verdict;
+    use holdfast_ledger::AttemptStatus;
 
     use super::*;
     use crate::tests::rows;
@@ -280,10 +280,10 @@ mod tests {
         let report = |message: u128| Report {
             row: row(&[0], 0),
             outcomes: (0..1000)
-                .map(|recipient| Outcome {
+                .map(|recipient| AttemptResult {
                     message: MessageId(message),
                     recipient,
-                    verdict: Verdict::Deferred,
+                    verdict: AttemptStatus::Deferred,
                     reply: "4".repeat(REPLY_TEXT_BYTES_MAX),
                 })
                 .collect(),

@@ -16,7 +16,7 @@ use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq};
 use holdfast_mail::answer::Subject;
 use holdfast_mail::{Domain, Envelope, Timestamp};
-use holdfast_smtp::client::{Fate, Mail, Outcome};
+use holdfast_smtp::client::{Mail, RcptStatus, SmtpResult};
 use holdfast_system::spawn;
 use holdfast_transport::primary::dial::SESSIONS_MAX;
 use holdfast_transport::smtp_io::client::Connection;
@@ -329,7 +329,10 @@ async fn send_one(
         }
         tried.push(connection.address());
         let outcome = effective_outcome(deferral.take(), outcome);
-        let is_deferred = outcome.results.iter().all(|it| it.fate == Fate::Deferred);
+        let is_deferred = outcome
+            .results
+            .iter()
+            .all(|it| it.fate == RcptStatus::Deferred);
         let goes_on = is_deferred && !outcome.in_doubt && connection.has_others;
         if !goes_on || tried.len() == SESSIONS_MAX || !lease.is_live() {
             break outcome;
@@ -342,23 +345,23 @@ async fn send_one(
     };
     let result = outcome.results.into_iter().next()?;
     let ended = match (result.fate, result.about) {
-        (Fate::Delivered, _) => Ended::Delivered,
-        (Fate::Refused, _) if is_for_all_nodes(&result) => Ended::Dropped,
-        (Fate::Refused, _) => Ended::Refused,
+        (RcptStatus::Delivered, _) => Ended::Delivered,
+        (RcptStatus::Refused, _) if is_for_all_nodes(&result) => Ended::Dropped,
+        (RcptStatus::Refused, _) => Ended::Refused,
         _ if outcome.in_doubt => Ended::InDoubt,
         (_, Some(Subject::Us(_))) => Ended::RefusedNode,
         (_, Some(Subject::Server | Subject::Rate)) if result.reply.starts_with('5') => {
             Ended::RefusedNode
         }
         (_, None) if outcome.connection_failed => Ended::Cut,
-        (Fate::Deferred | Fate::Known, _) => Ended::Deferred,
+        (RcptStatus::Deferred | RcptStatus::Known, _) => Ended::Deferred,
     };
     Some(Sent::new(ended, result.reply))
 }
 
 /// The outcome that counts. A deferral by the preferred host wins if the next host was not even asked, as when it lacks
 /// an extension.
-fn effective_outcome(deferral: Option<Outcome>, next: Outcome) -> Outcome {
+fn effective_outcome(deferral: Option<SmtpResult>, next: SmtpResult) -> SmtpResult {
     deferral.filter(|_| !next.asked).unwrap_or(next)
 }
 
@@ -369,7 +372,7 @@ async fn offer(
     domain: &Domain,
     mail: &Outgoing,
     connection: &mut Connection,
-) -> Result<Outcome, String> {
+) -> Result<SmtpResult, String> {
     let stored = names::stored(&context.cluster.view(), domain);
     let leaving = stored.and_then(|domain| context.cluster.may_leave(&domain));
     let clearance = leaving.map_err(|error| error.to_string())?.clearance();
@@ -407,14 +410,14 @@ mod tests {
 
     use super::*;
 
-    fn outcome(fate: Fate, asked: bool) -> Outcome {
+    fn outcome(fate: RcptStatus, asked: bool) -> SmtpResult {
         let result = RecipientResult {
             recipient: 0,
             fate,
             about: None,
             reply: String::new(),
         };
-        Outcome {
+        SmtpResult {
             results: vec![result],
             in_doubt: false,
             connection_failed: false,
@@ -425,9 +428,9 @@ mod tests {
 
     #[test]
     fn a_deferred_notification_is_not_dropped_because_it_does_not_fit_a_worse_host() {
-        let deferred = outcome(Fate::Deferred, true);
-        let unfit = outcome(Fate::Refused, false);
-        let refused = outcome(Fate::Refused, true);
+        let deferred = outcome(RcptStatus::Deferred, true);
+        let unfit = outcome(RcptStatus::Refused, false);
+        let refused = outcome(RcptStatus::Refused, true);
         assert_eq!(
             effective_outcome(Some(deferred.clone()), unfit.clone()),
             deferred

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_ledger::Seq;
 use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::answer::Subject;
-use holdfast_smtp::client::Fate;
+use holdfast_smtp::client::RcptStatus;
 use tokio::time::Instant;
 
 use super::concurrency::Window;
@@ -174,8 +174,8 @@ impl QueueState {
             };
             let mailboxes = &mut self.queue.mailboxes;
             match result.about {
-                _ if result.fate == Fate::Delivered => mailboxes.accepted(*rcpt),
-                _ if result.fate != Fate::Deferred => {}
+                _ if result.fate == RcptStatus::Delivered => mailboxes.accepted(*rcpt),
+                _ if result.fate != RcptStatus::Deferred => {}
                 Some(Subject::MailboxRate) => mailboxes.on_rate_limit(*rcpt, now),
                 Some(Subject::Mailbox) => mailboxes.deferred(*rcpt, now),
                 // The content may be the reason, so neither mailbox nor sender backs off.
@@ -187,7 +187,10 @@ impl QueueState {
             }
         }
         let has = |about: fn(Subject) -> bool| results.iter().any(|r| r.about.is_some_and(about));
-        if results.iter().any(|result| result.fate != Fate::Deferred) {
+        if results
+            .iter()
+            .any(|result| result.fate != RcptStatus::Deferred)
+        {
             self.queue.back_off_retries(None);
             self.throttled.clear();
             return self.window.answered();

@@ -7,9 +7,9 @@ mod hand_over;
 
 use std::sync::Arc;
 
-use holdfast_ledger::mail::round::{self, Failure, ServerRecord};
+use holdfast_ledger::mail::round::{self, RoundFailure, ServerRecord};
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{PROOF_KEPT, Seq, Verdict, level};
+use holdfast_ledger::{AttemptStatus, PROOF_KEPT, Seq, level};
 use holdfast_mail::answer::{Demand, Subject, likeness};
 use holdfast_mail::routing::retry;
 use holdfast_mail::{NodeId, mutant};
@@ -45,9 +45,12 @@ impl DeliveryState {
     }
 
     /// Notes the end of an attempt. Returns the verdict for its deferred recipients.
-    pub(super) fn attempted(&self, job: &Job, attempt: &mut Attempt) -> Verdict {
+    pub(super) fn attempted(&self, job: &Job, attempt: &mut Attempt) -> AttemptStatus {
         let verdict = self.verdict_of_deferral(job, attempt);
-        let is_about_all = match attempt.about_us().filter(|_| verdict == Verdict::Blocked) {
+        let is_about_all = match attempt
+            .about_us()
+            .filter(|_| verdict == AttemptStatus::Blocked)
+        {
             Some((about, reply)) => {
                 if self.blames_node(about) {
                     self.report_block(self.me(), reply);
@@ -55,7 +58,7 @@ impl DeliveryState {
                 about.concerns_all_mail()
             }
             None => {
-                verdict != Verdict::Deferred
+                verdict != AttemptStatus::Deferred
                     && (attempt.is_throttled() || attempt.is_disconnected() && !attempt.is_begun)
             }
         };
@@ -68,7 +71,7 @@ impl DeliveryState {
             AttemptOutcome::Delivered
         } else if is_about_all {
             AttemptOutcome::ShutOut
-        } else if let Some(deferral) = deferral.filter(|_| verdict == Verdict::Deferred) {
+        } else if let Some(deferral) = deferral.filter(|_| verdict == AttemptStatus::Deferred) {
             AttemptOutcome::Deferred(Deferral {
                 likeness: likeness(&deferral.reply),
                 is_own_turn: job.entry.round.waits_for(self.me()) && !job.entry.round.is_last(),
@@ -88,20 +91,20 @@ impl DeliveryState {
 
     /// `Deferred` may be greylisting, so the ledger gives this node time. `Blocked` and `Stalled` count as its failure
     /// at once. One broken connection is no failure yet.
-    fn verdict_of_deferral(&self, job: &Job, attempt: &mut Attempt) -> Verdict {
+    fn verdict_of_deferral(&self, job: &Job, attempt: &mut Attempt) -> AttemptStatus {
         let has_failed = attempt.has_deferred() || attempt.is_aborted || attempt.is_throttled();
         if !has_failed || attempt.in_doubt || !self.has_rounds(level::BLOCKS) {
-            return Verdict::Deferred;
+            return AttemptStatus::Deferred;
         }
         let is_disconnected_again = attempt.is_disconnected() && job.attempts > 0;
         let is_finalized = self.has_rounds(level::ROUNDS);
         if attempt.about_us().is_some()
             || !is_finalized && is_disconnected_again && !attempt.is_begun
         {
-            return Verdict::Blocked;
+            return AttemptStatus::Blocked;
         }
         if !is_finalized {
-            return Verdict::Deferred;
+            return AttemptStatus::Deferred;
         }
         let mut hand_over = self.hand_over.lock();
         if hand_over.is_hanging(job.entry.seq) {
@@ -114,9 +117,9 @@ impl DeliveryState {
                 attempt.defer_rest(job, &reply);
             }
         } else if !is_disconnected_again && !attempt.has_permanent_fault() {
-            return Verdict::Deferred;
+            return AttemptStatus::Deferred;
         }
-        Verdict::Stalled
+        AttemptStatus::Stalled
     }
 
     /// Reports the nodes as blocked that failed with a message which this node has delivered. It skips nodes that have
@@ -130,7 +133,7 @@ impl DeliveryState {
             return;
         }
         // This node got the same answer, so the server has recovered from a fault of its own.
-        if row.round.failure() == Failure::Temporary
+        if row.round.failure() == RoundFailure::Temporary
             && self
                 .hand_over
                 .lock()
@@ -140,7 +143,7 @@ impl DeliveryState {
         }
         let server = self.server_record();
         for node in &row.round.failed {
-            if row.round.failure() != Failure::Temporary
+            if row.round.failure() != RoundFailure::Temporary
                 || !server.has_accepted(*node, PROOF_KEPT, self.cluster().time())
             {
                 self.report_block(*node, &row.last_reply);
@@ -232,7 +235,7 @@ impl DeliveryState {
             nodes: row.round.next(&self.cluster().on_duty(), now).untried,
             until: row
                 .retry_at
-                .filter(|_| row.round.failure() == Failure::Refused),
+                .filter(|_| row.round.failure() == RoundFailure::Refused),
         };
         self.hand_over
             .lock()

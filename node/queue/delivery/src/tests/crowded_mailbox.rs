@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdfast_ledger::Seq;
 use holdfast_mail::answer::{Stage, Subject};
 use holdfast_mail::routing::retry;
-use holdfast_smtp::client::{Fate, RecipientResult};
+use holdfast_smtp::client::{RcptStatus, RecipientResult};
 use tokio::time::Instant;
 
 use super::rows::Ledger;
@@ -170,9 +170,9 @@ impl Play {
             results: vec![RecipientResult {
                 recipient: mailbox,
                 fate: if takes {
-                    Fate::Delivered
+                    RcptStatus::Delivered
                 } else {
-                    Fate::Deferred
+                    RcptStatus::Deferred
                 },
                 about,
                 reply: String::new(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_ledger::Seq;
 use holdfast_mail::answer::Subject;
 use holdfast_mail::routing::retry;
-use holdfast_smtp::client::{Fate, RecipientResult};
+use holdfast_smtp::client::{RcptStatus, RecipientResult};
 use holdfast_system::simulated::mix;
 use tokio::time::Instant;
 
@@ -138,16 +138,16 @@ impl Play {
             let recipient = rcpt.recipient;
             let draw = self.below(100);
             let (fate, about) = if attempt.connection_failed {
-                (Fate::Deferred, None)
+                (RcptStatus::Deferred, None)
             } else if draw < trouble {
                 self.excuse((seq, recipient));
-                (Fate::Deferred, Some(Subject::Message))
+                (RcptStatus::Deferred, Some(Subject::Message))
             } else if draw < trouble + trouble / 4 {
-                (Fate::Deferred, Some(Subject::MailboxRate))
+                (RcptStatus::Deferred, Some(Subject::MailboxRate))
             } else {
                 self.arrive((seq, recipient));
                 delivered.push(recipient);
-                (Fate::Delivered, None)
+                (RcptStatus::Delivered, None)
             };
             attempt.results.push(RecipientResult {
                 recipient,

@@ -21,7 +21,7 @@ use holdfast_cluster::{Bodies, BodyReader};
 use holdfast_ledger::query::Clearance;
 use holdfast_mail::answer::Subject;
 use holdfast_mail::{Domain, Envelope, Recipient, Status};
-use holdfast_smtp::client::{Fate, Mail, OriginalClient, Outcome, RecipientResult};
+use holdfast_smtp::client::{Mail, OriginalClient, RcptStatus, RecipientResult, SmtpResult};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request;
 use holdfast_system::spawn;
@@ -177,7 +177,7 @@ impl PrimarySession {
         }
         let result = outcome.and_then(|outcome| outcome.results.into_iter().next());
         let result = result.ok_or_else(|| "the primary ended the session".to_owned())?;
-        if result.fate == Fate::Known {
+        if result.fate == RcptStatus::Known {
             return Ok(None);
         }
         match refusal(&result, self.passed_refusals, TransactionPart::Envelope) {
@@ -290,16 +290,16 @@ impl Content for StoredMessage {
 
 /// Whether the primary broke the session without a reply, so that the next sender would wait too. Closing an idle
 /// session is no failure, nor is closing after too many errors.
-fn is_failure(outcome: &Outcome) -> bool {
+fn is_failure(outcome: &SmtpResult) -> bool {
     let is_unanswered = |result: &RecipientResult| result.about.is_none();
     outcome.connection_failed && !outcome.is_untried && outcome.results.iter().any(is_unanswered)
 }
 
-fn decide(outcome: &Outcome, passed_refusals: PassedRefusals, given: TransactionPart) -> Passed {
+fn decide(outcome: &SmtpResult, passed_refusals: PassedRefusals, given: TransactionPart) -> Passed {
     let results = &outcome.results;
     let left = results
         .iter()
-        .filter(|result| result.fate != Fate::Delivered);
+        .filter(|result| result.fate != RcptStatus::Delivered);
     let left: Vec<&RecipientResult> = left.collect();
     let answer = if left.is_empty() {
         let answer = results.first().and_then(|result| reply(&result.reply));
@@ -374,12 +374,12 @@ mod tests {
     use super::*;
 
     /// The results of a message whose recipients got these answers.
-    fn outcome(answers: &[(Option<Subject>, &str)]) -> Outcome {
+    fn outcome(answers: &[(Option<Subject>, &str)]) -> SmtpResult {
         let result = |(recipient, (about, reply)): (u32, &(Option<Subject>, &str))| {
             let fate = if reply.starts_with('2') {
-                Fate::Delivered
+                RcptStatus::Delivered
             } else {
-                Fate::Deferred
+                RcptStatus::Deferred
             };
             RecipientResult {
                 recipient,
@@ -388,7 +388,7 @@ mod tests {
                 reply: (*reply).to_owned(),
             }
         };
-        Outcome {
+        SmtpResult {
             results: (0..).zip(answers).map(result).collect(),
             in_doubt: false,
             connection_failed: false,

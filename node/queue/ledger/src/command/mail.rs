@@ -131,7 +131,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
         domain: Domain,
         node: NodeId,
         epoch: u64,
-        outcomes: Vec<Outcome>,
+        outcomes: Vec<AttemptResult>,
     }
     body: None; repeat: Repeat::Safe;
     apply: |tx| outcome::apply::record(tx, domain, *node, *epoch, outcomes);

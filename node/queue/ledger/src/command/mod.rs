@@ -54,7 +54,7 @@ use crate::members::{access, acme, apply as membership, authority, drill, duty};
 use crate::wire::custom;
 use crate::wire::field::Field;
 use crate::{
-    Brand, Disposal, KvError, Member, Observation, OperatorToken, Order, Origin, Outcome,
+    AttemptResult, Brand, Disposal, KvError, Member, Observation, OperatorToken, Order, Origin,
     PickupAcl, PlanChange, PolicyChange, Primary, Refusal, Reply, ReportOutcome, Role, Route, Seq,
     Source, State, Terms, Tx, Undecodable, ZoneCheck, query, refuse, tables,
 };

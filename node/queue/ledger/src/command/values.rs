@@ -12,8 +12,9 @@ use crate::members::alarm::Alarm;
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
 use crate::members::readiness::Remark;
 use crate::{
-    Brand, Command, Disposal, Member, Observation, OperatorToken, Outcome, PickupAcl, PlanChange,
-    PolicyChange, Primary, ReportOutcome, Role, Route, Seq, Source, State, Terms, ZoneCheck,
+    AttemptResult, Brand, Command, Disposal, Member, Observation, OperatorToken, PickupAcl,
+    PlanChange, PolicyChange, Primary, ReportOutcome, Role, Route, Seq, Source, State, Terms,
+    ZoneCheck,
 };
 
 /// The values for [`Command::of_values`], which asks for them in the order of the fields.
@@ -71,7 +72,7 @@ from_values! { values;
         subject: values.text(), of: values.text(), found: values.text(), fix: values.text(), at_ms: values.number()
     });
     AccountChange, AcmeChange, PickupAcl, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
-    DrillSchedule, Envelope, Kind, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
+    DrillSchedule, Envelope, Kind, Member, AttemptResult, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
     Observation, Proof, State, (MessageId, u64), Announcement, Target, ZoneCheck, Terms, Source, OperatorToken, Brand,
     Route => None;
 }

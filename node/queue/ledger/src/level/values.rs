@@ -21,9 +21,9 @@ use crate::members::alarm::Alarm;
 use crate::members::readiness::Remark;
 use crate::notice::{Announcement, Event, EventKind, Target, TargetKind};
 use crate::{
-    Brand, ClientInfo, Disposal, Filter, Member, Observation, OperatorToken, Origin, Outcome,
-    PickupAcl, PlanChange, PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, RouteTls,
-    SenderCheck, Seq, Source, State, Terms, Verdict, Zone, ZoneCheck,
+    AttemptResult, AttemptStatus, Brand, ClientInfo, Disposal, Filter, Member, Observation,
+    OperatorToken, Origin, PickupAcl, PlanChange, PolicyChange, Primary, ReportFate, ReportOutcome,
+    Role, Route, RouteTls, SenderCheck, Seq, Source, State, Terms, Zone, ZoneCheck,
 };
 
 // `i32` is left out on purpose: prost stores enums in it, and those need `of_enum`.
@@ -47,7 +47,7 @@ fields! {
         Self: FINGERPRINTS(fingerprint, node, client_may_be_gone, besides, primary_may_have_it),
             FATES(is_beyond_quota), CONFIRMED_ANSWERS(wants_confirmation);
     }
-    Outcome { Self: FIRST(message, recipient, verdict, reply); }
+    AttemptResult { Self: FIRST(message, recipient, verdict, reply); }
     ReportOutcome { Self: FIRST(seq, fate, reply); }
     Observation { Self: FIRST(domain, down), CHECK_TIMES(began), STALLS(how); }
     Primary { Self: FIRST(host, port); }
@@ -122,7 +122,7 @@ variants! {
     Ret: FIRST(Full, Headers);
     Proof: FATES(Proven, Unknown, DnsFailed, Forged);
     // Below level 5, every version treats `Relayed` as `Delivered`.
-    Verdict: FIRST(Delivered, Relayed, Deferred, Refused), DOUBTS(InDoubt), FATES(RefusedAsSpam), BLOCKS(Blocked),
+    AttemptStatus: FIRST(Delivered, Relayed, Deferred, Refused), DOUBTS(InDoubt), FATES(RefusedAsSpam), BLOCKS(Blocked),
         ROUNDS(Stalled, Spared, RefusedForAll), TIMED_REFUSALS(RefusedRecipient);
     Unreached: STALLS(Refused, Silent, NoRoute, NotInDns, Tls, Login, Closed, CutOff, NotSmtp, WrongAddress, Drill,
         Stalled, Other);

@@ -39,11 +39,11 @@ const QUICK_LISTED_MAX: u64 = 10_000;
 pub(crate) struct Ending {
     /// The primary's last answer.
     pub(crate) answer: proto::Answer,
-    pub(crate) how: How,
+    pub(crate) how: EndReason,
 }
 
 #[derive(Clone)]
-pub(crate) enum How {
+pub(crate) enum EndReason {
     Delivered,
     Failed {
         cause: Cause,
@@ -91,7 +91,7 @@ pub(crate) fn end(
     }
     let has = |wanted| {
         let mut all = endings.iter();
-        all.any(|it| matches!(it.how, How::Failed { cause, .. } if cause == wanted))
+        all.any(|it| matches!(it.how, EndReason::Failed { cause, .. } if cause == wanted))
     };
     books.undelivered.messages += u64::from(has(Cause::Expired) || has(Cause::Refused));
     books.undelivered.expired += u64::from(has(Cause::Expired));
@@ -102,18 +102,20 @@ pub(crate) fn end(
     for (ending, fate) in endings.iter().zip(&fates) {
         fate::count(&mut books.fates, fate, books.level);
         let kept = match ending.how {
-            How::Delivered if books.policy.keep_delivered.is_zero() && !stays_listed => continue,
-            How::Delivered if stays_listed => books.policy.delivered_kept_for(),
-            How::Delivered => books.policy.keep_delivered,
+            EndReason::Delivered if books.policy.keep_delivered.is_zero() && !stays_listed => {
+                continue;
+            }
+            EndReason::Delivered if stays_listed => books.policy.delivered_kept_for(),
+            EndReason::Delivered => books.policy.keep_delivered,
             // A mistaken change that shortened the lifetime may have shortened `keep_finished` too.
-            How::Failed {
+            EndReason::Failed {
                 cause: Cause::Expired,
                 ..
             } if is_shortened => books.policy.keep_finished.max(KEEP_FINISHED_DEFAULT),
-            How::Failed { .. } => books.policy.keep_finished,
-            How::Discarded { .. } => UNDELETE_TIME,
-            How::Deleted { .. } => Duration::ZERO,
-            How::Erased => continue,
+            EndReason::Failed { .. } => books.policy.keep_finished,
+            EndReason::Discarded { .. } => UNDELETE_TIME,
+            EndReason::Deleted { .. } => Duration::ZERO,
+            EndReason::Erased => continue,
         };
         content_kept = content_kept.max(kept);
         listed.push(ended(books, envelope, ending, fate));
@@ -192,10 +194,12 @@ fn stays_listed(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<b
 fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
     let answer = &ending.answer;
     let cause = match &ending.how {
-        How::Delivered => return Fate::Delivered,
-        How::Discarded { by } | How::Deleted { by } => return Fate::Discarded { by: by.clone() },
-        How::Erased => return Fate::Discarded { by: String::new() },
-        How::Failed { cause, .. } => *cause,
+        EndReason::Delivered => return Fate::Delivered,
+        EndReason::Discarded { by } | EndReason::Deleted { by } => {
+            return Fate::Discarded { by: by.clone() };
+        }
+        EndReason::Erased => return Fate::Discarded { by: String::new() },
+        EndReason::Failed { cause, .. } => *cause,
     };
     match Silence::after(envelope, answer, cause, level) {
         Some(why) => Fate::Dropped { cause, why },
@@ -220,11 +224,11 @@ fn notify(
     for (Ending { answer, how }, fate) in endings.iter().zip(fates) {
         match how {
             // Settle has withdrawn its delay notice.
-            How::Delivered => {}
-            How::Discarded { .. } | How::Deleted { .. } | How::Erased => {
+            EndReason::Delivered => {}
+            EndReason::Discarded { .. } | EndReason::Deleted { .. } | EndReason::Erased => {
                 not_late.extend(books.has_fates().then_some(answer.recipient));
             }
-            How::Failed {
+            EndReason::Failed {
                 reason,
                 notify_from,
                 ..

@@ -11,7 +11,7 @@ use crate::customers::notice::{Announcement, Target, known_target};
 use crate::members::acme::AcmeChange;
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, known_kind};
 use crate::{
-    Brand, Cause, Command, Disposal, Member, Observation, OperatorToken, Outcome, PickupAcl,
+    AttemptResult, Brand, Cause, Command, Disposal, Member, Observation, OperatorToken, PickupAcl,
     PlanChange, PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, Seq, Silence,
     Source, State, Terms, Undecodable, ZoneCheck, wire,
 };
@@ -115,7 +115,7 @@ value! {
     Timestamp => u64: |at: &Timestamp| at.0, |ms| Ok(Timestamp(ms));
     MessageId => Bytes: |id: &MessageId| Bytes::copy_from_slice(&id.to_bytes()), |id: Bytes| wire::message_id(&id);
     Vec<u8> => Bytes: |bytes: &Vec<u8>| Bytes::copy_from_slice(bytes), |bytes: Bytes| Ok(bytes.into());
-    Outcome => proto::Outcome: Outcome::to_proto, Outcome::from_proto;
+    AttemptResult => proto::Outcome: AttemptResult::to_proto, AttemptResult::from_proto;
     ReportOutcome => proto::ReportOutcome: ReportOutcome::to_proto, ReportOutcome::from_proto;
     Observation => proto::observe::Observation: Observation::to_proto, Observation::from_proto;
     ZoneCheck => proto::ZoneCheck: ZoneCheck::to_proto, ZoneCheck::from_proto;

@@ -1,7 +1,7 @@
 //! Mail, its delivery, and notifications.
 
 use holdfast_ledger::{
-    Command, Disposal, Origin, Outcome, ReportFate, ReportOutcome, Seq, Verdict,
+    AttemptResult, AttemptStatus, Command, Disposal, Origin, ReportFate, ReportOutcome, Seq,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -97,7 +97,7 @@ pub(crate) fn commands() -> Vec<Command> {
 }
 
 pub(crate) fn settle() -> Command {
-    let outcome = |recipient, verdict| Outcome {
+    let outcome = |recipient, verdict| AttemptResult {
         message: MessageId(9),
         recipient,
         verdict,
@@ -108,9 +108,9 @@ pub(crate) fn settle() -> Command {
         node: NODE,
         epoch: 7,
         outcomes: vec![
-            outcome(1, Verdict::Delivered),
-            outcome(2, Verdict::Deferred),
-            outcome(u32::MAX, Verdict::Refused),
+            outcome(1, AttemptStatus::Delivered),
+            outcome(2, AttemptStatus::Deferred),
+            outcome(u32::MAX, AttemptStatus::Refused),
         ],
     }
 }
@@ -120,10 +120,10 @@ fn relayed() -> Command {
         domain: domain(),
         node: NODE,
         epoch: 7,
-        outcomes: vec![Outcome {
+        outcomes: vec![AttemptResult {
             message: MessageId(9),
             recipient: 0,
-            verdict: Verdict::Relayed,
+            verdict: AttemptStatus::Relayed,
             reply: "250 2.0.0 ok".to_owned(),
         }],
     }

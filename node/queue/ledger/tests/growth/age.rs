@@ -6,8 +6,8 @@ use holdfast_ledger::customers::account::AccountChange;
 use holdfast_ledger::customers::notice::{Target, TargetKind};
 use holdfast_ledger::members::drill::DRILLS_KEPT;
 use holdfast_ledger::{
-    Command, Disposal, Origin, Reply, ReportFate, ReportOutcome, Route, SWEEP_ANSWERS_MAX, Verdict,
-    level, query,
+    AttemptStatus, Command, Disposal, Origin, Reply, ReportFate, ReportOutcome, Route,
+    SWEEP_ANSWERS_MAX, level, query,
 };
 use holdfast_mail::Timestamp;
 
@@ -261,14 +261,14 @@ impl World {
             let command = Box::new(Command::Accept { envelope });
             self.enter(Command::Receive { origin, command });
             match number {
-                0 => self.settle(HOME, message, Verdict::Refused),
-                1 => self.settle(HOME, message, Verdict::Deferred),
+                0 => self.settle(HOME, message, AttemptStatus::Refused),
+                1 => self.settle(HOME, message, AttemptStatus::Deferred),
                 2 => self.dispose(HOME, Disposal::Delete, message),
                 3 => {
                     self.dispose(HOME, Disposal::Hold, message);
                     self.dispose(HOME, Disposal::Release, message);
                 }
-                _ => self.settle(HOME, message, Verdict::Delivered),
+                _ => self.settle(HOME, message, AttemptStatus::Delivered),
             }
         }
         let message = self.new_id();
@@ -277,7 +277,7 @@ impl World {
         let host = format!("pc{day}.{HOME}");
         let external = format!("far{day}.example");
         let [delivered, _] = [(); 2].map(|()| self.accept(&host));
-        self.settle(&host, delivered, Verdict::Delivered);
+        self.settle(&host, delivered, AttemptStatus::Delivered);
         let [delivered, _] = [(); 2].map(|()| {
             let envelope = self.envelope(&format!("ann@{HOME}"), &format!("bob@{external}"));
             let id = envelope.id;
@@ -285,7 +285,7 @@ impl World {
             self.enter(Command::Submit { account, envelope });
             id
         });
-        self.settle(&external, delivered, Verdict::Delivered);
+        self.settle(&external, delivered, AttemptStatus::Delivered);
     }
 
     fn other_work_of_a_day(&mut self, day: u8) {

@@ -1,6 +1,6 @@
 //! The work for one message does not depend on how many have gone before it.
 
-use holdfast_ledger::{Command, Disposal, SWEEP_FINISHED_MAX, Verdict, level, query};
+use holdfast_ledger::{AttemptStatus, Command, Disposal, SWEEP_FINISHED_MAX, level, query};
 use holdfast_mail::MessageId;
 
 use crate::{DAY, HOME, NODE, World, domain};
@@ -19,7 +19,7 @@ fn no_reader_steps_over_the_delivered_mail_to_find_the_first_queued_message() {
     let messages: Vec<_> = (0..MESSAGES).map(|_| world.accept(HOME)).collect();
     for message in messages {
         assert_eq!(first(&world), Some(message));
-        world.settle(HOME, message, Verdict::Delivered);
+        world.settle(HOME, message, AttemptStatus::Delivered);
     }
     assert_eq!(first(&world), None);
     let late = world.accept(HOME);
@@ -41,7 +41,7 @@ fn mail_that_returns_to_its_old_place_is_first_again_also_across_an_upgrade() {
     world.enter(Command::RaiseLevel { level, members });
     world.accept(HOME);
     assert_eq!(first(&world), Some(b));
-    world.settle(HOME, b, Verdict::Delivered);
+    world.settle(HOME, b, AttemptStatus::Delivered);
     assert_eq!(first(&world), Some(c));
     world.dispose(HOME, Disposal::Release, a);
     assert_eq!(first(&world), Some(a));

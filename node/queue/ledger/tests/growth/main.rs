@@ -13,8 +13,8 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use holdfast_ledger::{
-    Batch, Command, Disposal, Kv, KvError, KvRead, MemoryKv, Outcome, Primary, Reply, Row, Verdict,
-    apply_batch, level, query,
+    AttemptResult, AttemptStatus, Batch, Command, Disposal, Kv, KvError, KvRead, MemoryKv, Primary,
+    Reply, Row, apply_batch, level, query,
 };
 use holdfast_mail::{
     Address, Authentication, BodyRef, Domain, Envelope, MessageId, NodeId, Proof, Recipient,
@@ -160,7 +160,7 @@ impl World {
     }
 
     /// Records the primary's answer under a new lease, which is never released.
-    fn settle(&mut self, to: &str, message: MessageId, verdict: Verdict) {
+    fn settle(&mut self, to: &str, message: MessageId, verdict: AttemptStatus) {
         let acquire = Command::AcquireLease {
             domain: domain(to),
             node: NODE,
@@ -169,7 +169,7 @@ impl World {
         let Reply::Lease { epoch, .. } = self.enter(acquire) else {
             panic!("no other node has the lease");
         };
-        let outcome = Outcome {
+        let outcome = AttemptResult {
             message,
             recipient: 0,
             verdict,

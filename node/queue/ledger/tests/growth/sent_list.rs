@@ -2,7 +2,7 @@
 
 use holdfast_ledger::customers::account::AccountChange;
 use holdfast_ledger::query::{self, SentMail};
-use holdfast_ledger::{Command, KvRead, Primary, Reply, Seq, Verdict, level};
+use holdfast_ledger::{AttemptStatus, Command, KvRead, Primary, Reply, Seq, level};
 use holdfast_mail::MessageId;
 
 use crate::{HOME, World, domain};
@@ -48,7 +48,7 @@ fn listed(world: &World) -> Vec<SentMail> {
 #[test]
 fn only_the_sender_sees_its_mail_and_what_failed() {
     let mut world = with_account(level::NEWEST);
-    for verdict in [Verdict::Delivered, Verdict::Refused] {
+    for verdict in [AttemptStatus::Delivered, AttemptStatus::Refused] {
         let id = send(&mut world, FAR, 1);
         world.settle(FAR, id, verdict);
     }

@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::{Command, Month, PolicyChange, Refusal, Reply, State, Usage, Verdict, query};
+use holdfast_ledger::{
+    AttemptStatus, Command, Month, PolicyChange, Refusal, Reply, State, Usage, query,
+};
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
 use crate::commands::{self, address};
@@ -199,8 +201,8 @@ impl World<Acceptance> {
             };
             if here && fates[recipient] == Fate::Waiting {
                 fates[recipient] = match verdict {
-                    Verdict::Delivered => Fate::Delivered,
-                    Verdict::Refused => Fate::Refused,
+                    AttemptStatus::Delivered => Fate::Delivered,
+                    AttemptStatus::Refused => Fate::Refused,
                     _ => Fate::Waiting,
                 };
             }
@@ -297,8 +299,8 @@ impl World<Acceptance> {
         envelope
     }
 
-    fn verdict(&mut self) -> (Who, Verdict) {
-        use Verdict::{Deferred, Delivered, Refused};
+    fn verdict(&mut self) -> (Who, AttemptStatus) {
+        use AttemptStatus::{Deferred, Delivered, Refused};
         let who = (self.pick_offered().id, self.below(5) as u32);
         (who, self.pick(&[Deferred, Refused, Delivered, Delivered]))
     }

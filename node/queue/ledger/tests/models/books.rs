@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{
-    Cause, Command, Content, Disposal, Ended, Fate, Finished, GRACE_TIME, PolicyChange, Reply,
-    ReportFate, Route, Silence, State, Verdict,
+    AttemptStatus, Cause, Command, Content, Disposal, Ended, Fate, Finished, GRACE_TIME,
+    PolicyChange, Reply, ReportFate, Route, Silence, State,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -404,7 +404,7 @@ impl World<Books> {
             .map(|it| (it.message, it.recipients[0].recipient));
         let mut verdicts = Vec::new();
         for who in open.into_iter().take(6).chain(late) {
-            use Verdict::{Deferred, Delivered, Refused, RefusedAsSpam};
+            use AttemptStatus::{Deferred, Delivered, Refused, RefusedAsSpam};
             let verdict = self.pick(&[
                 Delivered,
                 Deferred,

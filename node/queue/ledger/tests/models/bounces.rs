@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::{
-    Command, Disposal, PolicyChange, Refusal, Reply, ReportFate, Seq, Verdict, query,
+    AttemptStatus, Command, Disposal, PolicyChange, Refusal, Reply, ReportFate, Seq, query,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -196,11 +196,11 @@ impl World<Bounces> {
         let mut verdicts = Vec::new();
         for who in pending(rows) {
             let verdict = match self.below(7) {
-                0 | 1 => Verdict::Refused,
-                2 => Verdict::Delivered,
-                3 => Verdict::Relayed,
-                4 => Verdict::Deferred,
-                5 => Verdict::InDoubt,
+                0 | 1 => AttemptStatus::Refused,
+                2 => AttemptStatus::Delivered,
+                3 => AttemptStatus::Relayed,
+                4 => AttemptStatus::Deferred,
+                5 => AttemptStatus::InDoubt,
                 _ => continue,
             };
             verdicts.push((who, verdict));
@@ -215,10 +215,10 @@ impl World<Bounces> {
                 continue;
             };
             sent.fates[who.1 as usize] = match verdict {
-                Verdict::Delivered => Fate::Delivered,
-                Verdict::Relayed => Fate::Relayed,
-                Verdict::Refused if refused.contains(&who) => Fate::Refused,
-                Verdict::Refused => Fate::Failed,
+                AttemptStatus::Delivered => Fate::Delivered,
+                AttemptStatus::Relayed => Fate::Relayed,
+                AttemptStatus::Refused if refused.contains(&who) => Fate::Refused,
+                AttemptStatus::Refused => Fate::Failed,
                 _ => Fate::Waiting,
             };
         }

@@ -1,8 +1,8 @@
 //! The commands that several models give. The cluster has one node.
 
 use holdfast_ledger::{
-    Command, Disposal, Outcome, PlanChange, Primary, ReportFate, ReportOutcome, Seq, State,
-    Verdict, level,
+    AttemptResult, AttemptStatus, Command, Disposal, PlanChange, Primary, ReportFate,
+    ReportOutcome, Seq, State, level,
 };
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient};
 
@@ -60,10 +60,10 @@ pub(crate) fn lease_bounce_sender() -> Command {
 pub(crate) fn settle(
     domain: Domain,
     epoch: u64,
-    verdicts: &[(Who, Verdict)],
+    verdicts: &[(Who, AttemptStatus)],
     reply: &str,
 ) -> Command {
-    let outcome = |&((message, recipient), verdict): &(Who, Verdict)| Outcome {
+    let outcome = |&((message, recipient), verdict): &(Who, AttemptStatus)| AttemptResult {
         message,
         recipient,
         verdict,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::{Batch, Command, Disposal, PolicyChange, Route, Verdict, query};
+use holdfast_ledger::{AttemptStatus, Batch, Command, Disposal, PolicyChange, Route, query};
 use holdfast_mail::{Address, Domain, MessageId, Timestamp};
 
 use crate::commands::{self, NODE};
@@ -146,7 +146,11 @@ impl World<Merging> {
     fn settle(&mut self, domain: Domain) -> Command {
         let lease = query::lease(&self.kv, &domain).unwrap();
         let queued = query::queued(&self.kv, &domain, None, 1).unwrap();
-        let choices = [Verdict::Delivered, Verdict::Deferred, Verdict::Refused];
+        let choices = [
+            AttemptStatus::Delivered,
+            AttemptStatus::Deferred,
+            AttemptStatus::Refused,
+        ];
         let verdicts: Vec<_> = (pending(queued).into_iter())
             .map(|who| (who, self.pick(&choices)))
             .collect();

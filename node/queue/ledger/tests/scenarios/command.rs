@@ -1,7 +1,7 @@
 //! Reads a command. Those about mail, plans and accounts are here, and the others in the file of their noun.
 
 use holdfast_ledger::{
-    Command, Disposal, Origin, Outcome, ReportFate, ReportOutcome, Seq, State, Verdict,
+    AttemptResult, AttemptStatus, Command, Disposal, Origin, ReportFate, ReportOutcome, Seq, State,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -340,24 +340,24 @@ impl Stage {
         Command::Accept { envelope }
     }
 
-    fn outcome(&mut self, text: &str) -> Outcome {
+    fn outcome(&mut self, text: &str) -> AttemptResult {
         let mut words = text.splitn(3, ' ');
         let (message, recipient) = words.next().and_then(|w| w.split_once('/')).expect(text);
-        Outcome {
+        AttemptResult {
             message: self.name(message, self.clock),
             recipient: recipient.parse().expect(text),
             verdict: match words.next() {
-                Some("delivered") => Verdict::Delivered,
-                Some("relayed") => Verdict::Relayed,
-                Some("deferred") => Verdict::Deferred,
-                Some("in-doubt") => Verdict::InDoubt,
-                Some("blocked") => Verdict::Blocked,
-                Some("stalled") => Verdict::Stalled,
-                Some("spared") => Verdict::Spared,
-                Some("refused-for-all") => Verdict::RefusedForAll,
-                Some("refused-recipient") => Verdict::RefusedRecipient,
-                Some("refused") => Verdict::Refused,
-                Some("spam") => Verdict::RefusedAsSpam,
+                Some("delivered") => AttemptStatus::Delivered,
+                Some("relayed") => AttemptStatus::Relayed,
+                Some("deferred") => AttemptStatus::Deferred,
+                Some("in-doubt") => AttemptStatus::InDoubt,
+                Some("blocked") => AttemptStatus::Blocked,
+                Some("stalled") => AttemptStatus::Stalled,
+                Some("spared") => AttemptStatus::Spared,
+                Some("refused-for-all") => AttemptStatus::RefusedForAll,
+                Some("refused-recipient") => AttemptStatus::RefusedRecipient,
+                Some("refused") => AttemptStatus::Refused,
+                Some("spam") => AttemptStatus::RefusedAsSpam,
                 _ => panic!("no such verdict: {text}"),
             },
             reply: words.next().unwrap_or_default().to_owned(),

@@ -7,7 +7,7 @@ use crate::Status;
 
 /// The cause of a deferral. Unlike [`Subject`], this makes no guess from a reply code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Deferral {
+pub enum DeferralCause {
     /// The server has a problem, limits the rate, or has not answered.
     Server,
     Sender,
@@ -17,7 +17,7 @@ pub enum Deferral {
     Unexplained,
 }
 
-impl Deferral {
+impl DeferralCause {
     /// Reads a recorded answer. A text without a reply code describes a failed connection.
     pub fn classify(reply: &str) -> Self {
         let Some((code, text)) = split(reply) else {

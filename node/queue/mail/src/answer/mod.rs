@@ -19,7 +19,7 @@ mod tables;
 use crate::Status;
 use Demand::{AnySender, Connector, Login, OwnDomain, Reputation, SenderPolicy};
 use Subject::{Mailbox, MailboxRate, Message, Rate, Server, Us};
-pub use deferral::Deferral;
+pub use deferral::DeferralCause;
 pub use likeness::likeness;
 pub use mailbox::{MailboxState, names_unknown_mailbox};
 #[cfg(feature = "mutants")]

@@ -4,7 +4,7 @@ use holdfast_mail::answer::{Stage, Subject, is_about_the_session};
 use holdfast_mail::mutant;
 
 use super::reply::{REPLY_BYTES_MAX, REPLY_LINE_BYTES_MAX, Reply};
-use super::{Awaited, Fate, Phase, Session, Timeout};
+use super::{Awaited, Phase, RcptStatus, Session, Timeout};
 
 /// Why a session is over.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -104,7 +104,7 @@ impl Session {
             let stage = match answered {
                 Awaited::Rcpt(at) => {
                     transaction.answer_rcpt(at, reply);
-                    transaction.settle(Fate::Deferred, &reply.recorded());
+                    transaction.settle(RcptStatus::Deferred, &reply.recorded());
                     Stage::Recipient
                 }
                 Awaited::Rset | Awaited::Mail => Stage::Mail,
@@ -126,7 +126,7 @@ impl Session {
         // deliver after 4yz.
         if let Some(transaction) = &mut self.transaction {
             transaction.sent = false;
-            transaction.settle(Fate::Deferred, &reply.recorded());
+            transaction.settle(RcptStatus::Deferred, &reply.recorded());
         }
         self.fail(Closed::Busy(reply.recorded()));
     }
@@ -163,9 +163,9 @@ impl Session {
         };
         if let Some(mut transaction) = self.transaction.take() {
             let fate = if transaction.sent && mutant("delivered-before-250") {
-                Fate::Delivered
+                RcptStatus::Delivered
             } else {
-                Fate::Deferred
+                RcptStatus::Deferred
             };
             transaction.settle(fate, &why.to_string());
             let in_doubt = transaction.sent;

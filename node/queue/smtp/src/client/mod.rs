@@ -46,7 +46,7 @@ pub use extensions::RECIPIENTS_MAX;
 pub use original_client::{ClientNames, HostName, OriginalClient, ProxyHeader, Xclient};
 pub use reply::{RECORDED_BYTES_MAX, REPLY_BYTES_MAX, REPLY_LINE_BYTES_MAX};
 pub use timeout::{Timeout, Wait};
-pub use transaction::{Fate, Mail, Outcome, RecipientResult};
+pub use transaction::{Mail, RcptStatus, RecipientResult, SmtpResult};
 
 /// How much of a message may be read before it is sent, to see whether its header section is ASCII. The rest is
 /// assumed to be ASCII.
@@ -115,7 +115,7 @@ pub enum Step {
     /// Ready for `send` or `quit`.
     Idle,
     /// The result of the mail that was last given to `send`.
-    Outcome(Outcome),
+    Outcome(SmtpResult),
     /// The caller closes the connection.
     Closed(Closed),
 }
@@ -145,7 +145,7 @@ pub struct Session {
     content: Option<Content>,
     /// Content that was read before the transaction began.
     read_ahead: Vec<u8>,
-    outcome: Option<Outcome>,
+    outcome: Option<SmtpResult>,
     /// The primary still has an old transaction open, so RSET comes first.
     needs_rset: bool,
     /// `quit` was called, or MAILMAX is reached.

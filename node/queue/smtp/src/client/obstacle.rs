@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdfast_mail::{Recipient, ReversePath};
 
 use super::extensions::Extensions;
-use super::transaction::{Fate, Transaction};
+use super::transaction::{RcptStatus, Transaction};
 use crate::smtputf8;
 
 /// Refuses the recipients that the message cannot be sent to.
@@ -14,7 +14,7 @@ pub(super) fn settle(transaction: &mut Transaction, offered: &Extensions) {
     let len = envelope.body.len;
     if let Some(max) = offered.size_max.filter(|max| len > *max) {
         let why = format!("5.3.4 the message has {len} bytes, the primary takes {max}; not sent");
-        return transaction.settle(Fate::Refused, &why);
+        return transaction.settle(RcptStatus::Refused, &why);
     }
     if offered.smtputf8 {
         return;
@@ -54,7 +54,7 @@ fn refuse(transaction: &mut Transaction, status: &str, needs_it: impl Fn(&Recipi
                 "{status} the server of {domain} does not support internationalized addresses or \
                  headers (SMTPUTF8); not sent"
             );
-            transaction.settle_unasked(at, Fate::Refused, &why);
+            transaction.settle_unasked(at, RcptStatus::Refused, &why);
         }
     }
 }

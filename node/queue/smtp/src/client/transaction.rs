@@ -20,12 +20,12 @@ pub struct Mail {
 
 /// The result of a message. It has each requested recipient once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
+pub struct SmtpResult {
     pub results: Vec<RecipientResult>,
     /// The connection was lost after the primary had the whole message and before it answered. The primary may have
     /// accepted it or not. If the message is sent again, it may arrive twice; if not, it may never arrive.
     pub in_doubt: bool,
-    /// The connection ended. Recipients with [`Fate::Deferred`] got no answer about the message.
+    /// The connection ended. Recipients with [`RcptStatus::Deferred`] got no answer about the message.
     pub connection_failed: bool,
     /// The primary was asked. False if its answer to EHLO was enough to decide.
     pub asked: bool,
@@ -35,7 +35,7 @@ pub struct Outcome {
     pub is_untried: bool,
 }
 
-impl Outcome {
+impl SmtpResult {
     /// The result of mail whose original client the primary has refused with `reply`. The mail is not sent.
     pub fn of_denied_client(mail: &Mail, reply: &str) -> Self {
         let is_busy = matches!(
@@ -46,9 +46,9 @@ impl Outcome {
         let result = |recipient: &u32| RecipientResult {
             recipient: *recipient,
             fate: if is_final {
-                Fate::Refused
+                RcptStatus::Refused
             } else {
-                Fate::Deferred
+                RcptStatus::Deferred
             },
             about: Some(Subject::Message),
             reply: reply.to_owned(),
@@ -73,7 +73,7 @@ impl Outcome {
 pub struct RecipientResult {
     /// Index in `envelope.recipients`.
     pub recipient: u32,
-    pub fate: Fate,
+    pub fate: RcptStatus,
     /// The subject of the primary's answer, unless it accepted.
     pub about: Option<Subject>,
     /// The primary's answer, or what happened instead. At most [`RECORDED_BYTES_MAX`](super::RECORDED_BYTES_MAX)
@@ -82,7 +82,7 @@ pub struct RecipientResult {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Fate {
+pub enum RcptStatus {
     /// The primary accepted responsibility for the message.
     Delivered,
     /// The primary would accept mail for the recipient. Only with [`Mail::only_ask`].
@@ -120,7 +120,7 @@ enum RecipientState {
 
 #[derive(Clone, Debug)]
 struct Settled {
-    fate: Fate,
+    fate: RcptStatus,
     about: Option<Subject>,
     reply: String,
 }
@@ -129,19 +129,19 @@ impl Settled {
     fn by(context: Context, reply: &Reply) -> Self {
         let about = reply.subject(context);
         let fate = match reply.severity() {
-            Severity::Done => Fate::Delivered,
-            Severity::Never if about.may_end_mail() => Fate::Refused,
+            Severity::Done => RcptStatus::Delivered,
+            Severity::Never if about.may_end_mail() => RcptStatus::Refused,
             // A 3yz reply has no meaning here, and is handled earlier.
-            Severity::GoOn | Severity::Later | Severity::Never => Fate::Deferred,
+            Severity::GoOn | Severity::Later | Severity::Never => RcptStatus::Deferred,
         };
         Self {
             fate,
-            about: (fate != Fate::Delivered).then_some(about),
+            about: (fate != RcptStatus::Delivered).then_some(about),
             reply: reply.recorded(),
         }
     }
 
-    fn without_answer(fate: Fate, why: &str) -> Self {
+    fn without_answer(fate: RcptStatus, why: &str) -> Self {
         Self {
             fate,
             about: None,
@@ -161,7 +161,7 @@ impl Transaction {
                     RecipientState::Asked
                 } else {
                     RecipientState::Settled(Settled {
-                        fate: Fate::Deferred,
+                        fate: RcptStatus::Deferred,
                         about: Some(Subject::Recipients),
                         reply: "not tried yet: the primary takes fewer recipients at a time"
                             .to_owned(),
@@ -193,9 +193,9 @@ impl Transaction {
     }
 
     /// Sets the result of a recipient without asking the primary.
-    pub(super) fn settle_unasked(&mut self, at: usize, fate: Fate, why: &str) {
+    pub(super) fn settle_unasked(&mut self, at: usize, fate: RcptStatus, why: &str) {
         let fate = if self.mail.only_ask {
-            Fate::Deferred
+            RcptStatus::Deferred
         } else {
             fate
         };
@@ -226,7 +226,7 @@ impl Transaction {
         // case as a temporary, rather than permanent, failure". For the only recipient, 552 is about the mailbox.
         let is_vague = settled.about != Some(Subject::Mailbox);
         if any_accepted && (reply.code == 552 || reply.code == 452 && is_vague) {
-            settled.fate = Fate::Deferred;
+            settled.fate = RcptStatus::Deferred;
             settled.about = Some(Subject::Recipients);
         }
         // The result of a recipient verification is cached for other messages, so it must be about the mailbox.
@@ -236,12 +236,12 @@ impl Transaction {
                 Some(MailboxState::Unknown | MailboxState::Unavailable)
             )
         };
-        if self.mail.only_ask && settled.fate == Fate::Refused && !is_unknown() {
-            settled.fate = Fate::Deferred;
+        if self.mail.only_ask && settled.fate == RcptStatus::Refused && !is_unknown() {
+            settled.fate = RcptStatus::Deferred;
         }
         *state = match settled.fate {
-            Fate::Delivered | Fate::Known => RecipientState::Accepted(settled.reply),
-            Fate::Deferred | Fate::Refused => RecipientState::Settled(settled),
+            RcptStatus::Delivered | RcptStatus::Known => RecipientState::Accepted(settled.reply),
+            RcptStatus::Deferred | RcptStatus::Refused => RecipientState::Settled(settled),
         };
     }
 
@@ -266,13 +266,13 @@ impl Transaction {
     }
 
     /// Gives every recipient without a result this fate, although the primary has not answered.
-    pub(super) fn settle(&mut self, fate: Fate, why: &str) {
+    pub(super) fn settle(&mut self, fate: RcptStatus, why: &str) {
         self.settle_all(Settled::without_answer(fate, why));
     }
 
     fn settle_all(&mut self, mut settled: Settled) {
         if self.mail.only_ask {
-            settled.fate = Fate::Deferred;
+            settled.fate = RcptStatus::Deferred;
         }
         for state in &mut self.recipient_states {
             if !matches!(state, RecipientState::Settled(..)) {
@@ -281,7 +281,7 @@ impl Transaction {
         }
     }
 
-    pub(super) fn into_outcome(self, in_doubt: bool, connection_failed: bool) -> Outcome {
+    pub(super) fn into_outcome(self, in_doubt: bool, connection_failed: bool) -> SmtpResult {
         let results = self
             .mail
             .recipients
@@ -291,12 +291,12 @@ impl Transaction {
                 let Settled { fate, about, reply } = match state {
                     RecipientState::Settled(settled) => settled,
                     RecipientState::Accepted(reply) if self.mail.only_ask => Settled {
-                        fate: Fate::Known,
+                        fate: RcptStatus::Known,
                         about: None,
                         reply,
                     },
                     RecipientState::Asked | RecipientState::Accepted(_) => {
-                        Settled::without_answer(Fate::Deferred, "not decided by the primary")
+                        Settled::without_answer(RcptStatus::Deferred, "not decided by the primary")
                     }
                 };
                 RecipientResult {
@@ -307,7 +307,7 @@ impl Transaction {
                 }
             })
             .collect();
-        Outcome {
+        SmtpResult {
             results,
             in_doubt,
             connection_failed,

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use holdfast_smtp::client::{Fate, Mail, Options, Session, Step, Tls};
+use holdfast_smtp::client::{Mail, Options, RcptStatus, Session, Step, Tls};
 
 use crate::{envelope, recipient, text};
 
@@ -122,10 +122,10 @@ fn fail_at(stage: &str, failure: &str, extensions: &str) -> String {
                 let mut seen = String::new();
                 for result in &outcome.results {
                     seen.push(match result.fate {
-                        Fate::Delivered => '+',
-                        Fate::Deferred => 'D',
-                        Fate::Known => unreachable!("the test sends content"),
-                        Fate::Refused => 'R',
+                        RcptStatus::Delivered => '+',
+                        RcptStatus::Deferred => 'D',
+                        RcptStatus::Known => unreachable!("the test sends content"),
+                        RcptStatus::Refused => 'R',
                     });
                 }
                 if outcome.in_doubt {
@@ -235,7 +235,7 @@ fn no_babble_makes_a_message_count_as_delivered_that_was_not_sent() {
                 Step::Outcome(outcome) => {
                     assert_eq!(outcome.results.len(), 2);
                     for result in outcome.results {
-                        if result.fate == Fate::Delivered {
+                        if result.fate == RcptStatus::Delivered {
                             assert_eq!(fed, 2);
                             delivered += 1;
                         }

@@ -33,8 +33,8 @@ use holdfast_mail::{
     Address, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient, Ret, ReversePath, Timestamp,
 };
 use holdfast_smtp::client::{
-    ClientNames, HostName, Mail, Options, OriginalClient, Outcome, Protocol, ProxyHeader, Session,
-    Step, Tls, Xclient,
+    ClientNames, HostName, Mail, Options, OriginalClient, Protocol, ProxyHeader, Session,
+    SmtpResult, Step, Tls, Xclient,
 };
 use holdfast_smtp::login::Login;
 
@@ -50,7 +50,7 @@ struct Replay {
     cut: Cut,
     session: Session,
     written: Vec<u8>,
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<SmtpResult>,
     content: Vec<u8>,
     /// Content that the client has not asked for yet, and whether its end follows.
     unfed: VecDeque<Vec<u8>>,
@@ -299,7 +299,7 @@ impl Replay {
     }
 }
 
-fn described(outcome: &Outcome) -> (String, Vec<String>) {
+fn described(outcome: &SmtpResult) -> (String, Vec<String>) {
     let mut flags = Vec::new();
     if !outcome.asked {
         flags.push("not-asked");

@@ -9,7 +9,7 @@ use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_net::dns::Resolver;
 use holdfast_smtp::client::{
-    ClientNames, Fate, HostName, OriginalClient, Outcome, RecipientResult,
+    ClientNames, HostName, OriginalClient, RcptStatus, RecipientResult, SmtpResult,
 };
 use tokio::time::timeout;
 
@@ -74,9 +74,9 @@ pub fn is_about_client(about: Subject, reply: &str) -> bool {
 
 /// A primary that knows the original client checks that client instead of this cluster. So its answers about an
 /// address, a host name or a rate are reclassified as being about this message only.
-pub fn judge(outcome: &mut Outcome) {
+pub fn judge(outcome: &mut SmtpResult) {
     let is_answered =
-        |result: &RecipientResult| result.about.is_some() || result.fate != Fate::Deferred;
+        |result: &RecipientResult| result.about.is_some() || result.fate != RcptStatus::Deferred;
     let is_lost = !outcome.results.iter().all(is_answered);
     for result in &mut outcome.results {
         let Some(about) = result
@@ -88,7 +88,7 @@ pub fn judge(outcome: &mut Outcome) {
         let is_refusal = matches!(about, Subject::Us(_)) && result.reply.starts_with('5');
         result.about = Some(Subject::Message);
         if is_refusal {
-            result.fate = Fate::Refused;
+            result.fate = RcptStatus::Refused;
         }
         // The primary is up, and a new session would get the same answer.
         outcome.connection_failed &= is_lost;
@@ -124,37 +124,47 @@ mod tests {
         let (rate, server) = (Some(Subject::Rate), Some(Subject::Server));
         let message = Some(Subject::Message);
         for (reply, about, fate, about_then) in [
-            ("554 5.7.1 client blocked", blocked, Fate::Refused, message),
-            ("450 4.7.1 client blocked", blocked, Fate::Deferred, message),
+            (
+                "554 5.7.1 client blocked",
+                blocked,
+                RcptStatus::Refused,
+                message,
+            ),
+            (
+                "450 4.7.1 client blocked",
+                blocked,
+                RcptStatus::Deferred,
+                message,
+            ),
             (
                 "421 4.7.0 too many connections",
                 rate,
-                Fate::Deferred,
+                RcptStatus::Deferred,
                 message,
             ),
             (
                 "450 4.3.2 Service currently unavailable",
                 server,
-                Fate::Deferred,
+                RcptStatus::Deferred,
                 message,
             ),
             (
                 "452 4.3.1 Insufficient system storage",
                 server,
-                Fate::Deferred,
+                RcptStatus::Deferred,
                 server,
             ),
             (
                 "554 5.7.1 Relay access denied",
                 own_domain,
-                Fate::Deferred,
+                RcptStatus::Deferred,
                 own_domain,
             ),
         ] {
-            let mut outcome = Outcome {
+            let mut outcome = SmtpResult {
                 results: vec![RecipientResult {
                     recipient: 0,
-                    fate: Fate::Deferred,
+                    fate: RcptStatus::Deferred,
                     about,
                     reply: reply.to_owned(),
                 }],

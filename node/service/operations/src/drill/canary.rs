@@ -12,7 +12,7 @@ use holdfast_ledger::Member;
 use holdfast_ledger::query::Leaving;
 use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient};
 use holdfast_net::dns::Resolver;
-use holdfast_smtp::client::{Fate, Mail};
+use holdfast_smtp::client::{Mail, RcptStatus};
 use holdfast_transport::smtp_io::client;
 use holdfast_transport::smtp_io::client::Dialing;
 use parking_lot::Mutex;
@@ -123,7 +123,7 @@ impl CanarySender {
             .await;
         let outcome = outcome.ok_or("the session was not ready")?;
         let result = outcome.results.into_iter().next().ok_or("no answer")?;
-        if result.fate != Fate::Delivered {
+        if result.fate != RcptStatus::Delivered {
             return Err(result.reply);
         }
         connection.quit().await;

@@ -1,6 +1,6 @@
 use holdfast_ledger::{
-    Batch, DISPOSE_MAX, MemoryKv, Outcome, PolicyChange, Primary, Route, Seq, Silence, Verdict,
-    apply_batch, query,
+    AttemptResult, AttemptStatus, Batch, DISPOSE_MAX, MemoryKv, PolicyChange, Primary, Route, Seq,
+    Silence, apply_batch, query,
 };
 use holdfast_mail::{
     Address, Authentication, BodyRef, Envelope, NodeId, Proof, Recipient, ReversePath, Timestamp,
@@ -113,7 +113,7 @@ impl World {
     }
 
     /// The primary answers for one recipient.
-    fn answer(&mut self, message: MessageId, recipient: u32, verdict: Verdict, reply: &str) {
+    fn answer(&mut self, message: MessageId, recipient: u32, verdict: AttemptStatus, reply: &str) {
         let domain = domain("example.org");
         let node = NodeId(1);
         let acquire = Command::AcquireLease {
@@ -124,7 +124,7 @@ impl World {
         let Reply::Lease { epoch, .. } = self.apply(acquire) else {
             panic!("no lease");
         };
-        let outcomes = vec![Outcome {
+        let outcomes = vec![AttemptResult {
             message,
             recipient,
             verdict,
@@ -192,7 +192,7 @@ impl World {
     /// A message that the primary has refused for one recipient, and not yet taken for the other.
     fn half_refused(&mut self) -> MessageId {
         let id = self.receive(Proof::Proven, &["former@example.org", "sales@example.org"]);
-        self.answer(id, 0, Verdict::Refused, "550 5.1.1 user unknown");
+        self.answer(id, 0, AttemptStatus::Refused, "550 5.1.1 user unknown");
         id
     }
 }
@@ -235,7 +235,7 @@ fn before_the_upgrade_is_finalized_an_action_leaves_what_it_cannot_change_alone(
     let mut world = World::at(level::FATES - 1);
     let shared = world.half_refused();
     let alone = world.receive(Proof::Proven, &["gone@example.org"]);
-    world.answer(alone, 0, Verdict::Refused, "550 5.1.1 user unknown");
+    world.answer(alone, 0, AttemptStatus::Refused, "550 5.1.1 user unknown");
     let done = world.run(&action(Disposal::Delete, &[State::Refused]), None, all());
     assert_eq!((done.messages, done.needs_upgrade), (1, 1));
     assert_eq!(world.list(None, in_states(&[State::Deleted])).len(), 1);
@@ -323,13 +323,13 @@ fn delivered_mail_comes_again_only_on_request_and_from_the_given_time_on() {
     });
     let late = world.receive(Proof::Proven, &["late@example.org"]);
     let early = world.receive(Proof::Proven, &["early@example.org"]);
-    world.answer(early, 0, Verdict::Delivered, "250 Ok");
+    world.answer(early, 0, AttemptStatus::Delivered, "250 Ok");
     world.now.0 += HOUR_MS;
     let since = Selection::Search(MailFilter {
         ended_after: Some(world.now),
         ..MailFilter::default()
     });
-    world.answer(late, 0, Verdict::Delivered, "250 Ok");
+    world.answer(late, 0, AttemptStatus::Delivered, "250 Ok");
     let done = world.run(&action(Disposal::Redeliver, &[]), None, all());
     assert_eq!(done.messages, 0);
     world.run(
@@ -426,7 +426,7 @@ fn the_status_counts_all_refused_mail() {
     let mut world = World::at(level::NEWEST);
     for _ in 0..1_103 {
         let id = world.receive(Proof::Proven, &["gone@example.org"]);
-        world.answer(id, 0, Verdict::Refused, "550 5.1.1 user unknown");
+        world.answer(id, 0, AttemptStatus::Refused, "550 5.1.1 user unknown");
     }
     let tally = crate::mail_search::tally(&world.kv, &domain("example.org")).unwrap();
     assert_eq!(

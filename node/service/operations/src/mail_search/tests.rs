@@ -1,7 +1,9 @@
 use holdfast_fixtures::ledger::TestState;
 use holdfast_ledger::customers::account::AccountChange;
 use holdfast_ledger::customers::inbox::Inbox;
-use holdfast_ledger::{Batch, Command, Disposal, MemoryKv, Primary, Verdict, apply_batch, level};
+use holdfast_ledger::{
+    AttemptStatus, Batch, Command, Disposal, MemoryKv, Primary, apply_batch, level,
+};
 use holdfast_mail::{Address, BodyRef, Recipient, ReversePath, Summary, Timestamp};
 
 use super::*;
@@ -220,7 +222,11 @@ fn what_a_reader_may_not_see_neither_shows_nor_matches() {
         ..Summary::default()
     }));
     state.accept_envelope(envelope);
-    state.settle("example.org", Verdict::Deferred, "450 4.2.0 kim is busy");
+    state.settle(
+        "example.org",
+        AttemptStatus::Deferred,
+        "450 4.2.0 kim is busy",
+    );
     let inbox = Rights::inbox(&domain(), &Inbox::new("joe", Vec::new()));
     for (rights, visible) in [
         (Rights::operator(), "joe@ kim@ lee@ busy"),

@@ -10,7 +10,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Address, Domain};
-use holdfast_smtp::client::Fate;
+use holdfast_smtp::client::RcptStatus;
 use holdfast_transport::primary::callout;
 use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::Destination;
@@ -104,18 +104,18 @@ async fn ask_primary(
     let (fate, reply) =
         match callout::ask(&destination, address.clone(), None, OPENING_WAIT_MAX).await {
             Ok((answer, _)) => (answer.fate, answer.reply),
-            Err(why) => (Fate::Deferred, why),
+            Err(why) => (RcptStatus::Deferred, why),
         };
     let finding = |name: &String| {
         let goes = format!("<postmaster> at {name} is {address}");
         match fate {
-            Fate::Known => Postmaster.good(name, format!("{goes}, which its server accepts")),
-            Fate::Refused => Postmaster.fault(
+            RcptStatus::Known => Postmaster.good(name, format!("{goes}, which its server accepts")),
+            RcptStatus::Refused => Postmaster.fault(
                 name,
                 format!("{goes}, which its server refuses: {reply}"),
                 FIX,
             ),
-            Fate::Deferred | Fate::Delivered => {
+            RcptStatus::Deferred | RcptStatus::Delivered => {
                 let why =
                     format!("{goes}, but its server does not say whether that exists: {reply}");
                 Postmaster.not_tried(name, why).to_try(&retry)

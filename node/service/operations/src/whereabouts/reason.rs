@@ -3,7 +3,7 @@
 use holdfast_ledger::Cause;
 use holdfast_mail::Unreached;
 use holdfast_mail::answer::{
-    Deferral, Demand, MailboxState, Subject, is_about_the_sender, is_spam,
+    DeferralCause, Demand, MailboxState, Subject, is_about_the_sender, is_spam,
 };
 use holdfast_mail::{Status, Timestamp};
 
@@ -125,12 +125,12 @@ impl Meaning {
             (_, Some(MailboxState::Full)) => Self::FullMailbox,
             _ if is_final && is_about_the_sender(reply) => Self::Sender,
             _ if is_final => Self::No,
-            _ => match Deferral::classify(reply) {
-                Deferral::Server => Self::ServerFault,
-                Deferral::Sender => Self::Sender,
-                Deferral::UnknownMailbox => Self::UnknownMailbox,
-                Deferral::BusyMailbox => Self::BusyMailbox,
-                Deferral::Unexplained => Self::Later,
+            _ => match DeferralCause::classify(reply) {
+                DeferralCause::Server => Self::ServerFault,
+                DeferralCause::Sender => Self::Sender,
+                DeferralCause::UnknownMailbox => Self::UnknownMailbox,
+                DeferralCause::BusyMailbox => Self::BusyMailbox,
+                DeferralCause::Unexplained => Self::Later,
             },
         }
     }

@@ -1,7 +1,9 @@
 use std::time::Duration;
 
 use holdfast_fixtures::ledger::{TestState, domain, envelope};
-use holdfast_ledger::{Command, Disposal, Member, Outcome, PolicyChange, Reply, Verdict, level};
+use holdfast_ledger::{
+    AttemptResult, AttemptStatus, Command, Disposal, Member, PolicyChange, Reply, level,
+};
 use holdfast_mail::{Address, NodeId, ReversePath};
 
 use super::*;
@@ -110,11 +112,11 @@ fn each_recipient_has_its_own_reply() {
         panic!("no other node has the lease");
     };
     let answers = [
-        (0, Verdict::Deferred, "452 4.2.2 mailbox full"),
-        (1, Verdict::Deferred, "450 4.2.0 greylisted"),
-        (2, Verdict::RefusedForAll, "550 5.1.1 no such user"),
+        (0, AttemptStatus::Deferred, "452 4.2.2 mailbox full"),
+        (1, AttemptStatus::Deferred, "450 4.2.0 greylisted"),
+        (2, AttemptStatus::RefusedForAll, "550 5.1.1 no such user"),
     ];
-    let outcomes = answers.map(|(recipient, verdict, reply)| Outcome {
+    let outcomes = answers.map(|(recipient, verdict, reply)| AttemptResult {
         message: id,
         recipient,
         verdict,
@@ -164,7 +166,7 @@ fn a_doubt_a_missing_session_and_damage_have_their_own_sentences() {
         let said = text(state, id, Reader::Customer);
         assert!(said.contains(part), "{said}");
     };
-    state.settle(NAME, Verdict::InDoubt, "the connection was lost");
+    state.settle(NAME, AttemptStatus::InDoubt, "the connection was lost");
     expect(
         &state,
         "the connection broke before your server confirmed the message.",
@@ -203,7 +205,11 @@ fn an_open_round_says_that_another_node_tries() {
         secret_hash,
         member,
     });
-    state.settle(NAME, Verdict::Blocked, "554 5.7.1 client host blocked");
+    state.settle(
+        NAME,
+        AttemptStatus::Blocked,
+        "554 5.7.1 client host blocked",
+    );
     for (reader, next) in [
         (Reader::Operator, "Another node tries next."),
         (Reader::Customer, "Another of our servers tries next."),

@@ -6,9 +6,9 @@ use holdfast_ledger::members::drill::{
     DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule,
 };
 use holdfast_ledger::{
-    Command, Disposal, Member, NETWORKS_MAX, Observation, Origin, Outcome, PickupAcl, PlanChange,
-    PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, State, Verdict,
-    level,
+    AttemptResult, AttemptStatus, Command, Disposal, Member, NETWORKS_MAX, Observation, Origin,
+    PickupAcl, PlanChange, PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, RouteTls,
+    Seq, State, level,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
@@ -571,14 +571,14 @@ fn envelope(choices: &mut Choices<'_>, now: u64) -> Envelope {
     }
 }
 
-fn outcome(choices: &mut Choices<'_>, now: u64) -> Outcome {
-    Outcome {
+fn outcome(choices: &mut Choices<'_>, now: u64) -> AttemptResult {
+    AttemptResult {
         message: id(choices, now),
         recipient: choices.below(5) as u32,
         verdict: match choices.below(4) {
-            0 => Verdict::Deferred,
-            1 => Verdict::Refused,
-            _ => Verdict::Delivered,
+            0 => AttemptStatus::Deferred,
+            1 => AttemptStatus::Refused,
+            _ => AttemptStatus::Delivered,
         },
         reply: "said".into(),
     }

@@ -123,7 +123,7 @@ fn bring(
             client::Step::Idle => client.send(mail(body)).expect("it is idle"),
             client::Step::Outcome(outcome) => {
                 let delivered =
-                    |result: &client::RecipientResult| result.fate == client::Fate::Delivered;
+                    |result: &client::RecipientResult| result.fate == client::RcptStatus::Delivered;
                 assert!(outcome.results.iter().all(delivered), "{outcome:?}");
                 return (server, wire.unwrap_or_default());
             }

@@ -6,7 +6,7 @@ use holdfast_mail::{
     Address, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient, Timestamp,
 };
 use holdfast_smtp::client::{
-    Fate, Mail, Options, Protocol, RECORDED_BYTES_MAX, REPLY_BYTES_MAX, REPLY_LINE_BYTES_MAX,
+    Mail, Options, Protocol, RECORDED_BYTES_MAX, REPLY_BYTES_MAX, REPLY_LINE_BYTES_MAX, RcptStatus,
     Session, Step, Tls,
 };
 use holdfast_smtp::login::Login;
@@ -199,7 +199,7 @@ impl Shell {
         assert!(self.unanswered <= max, "an endless reply is listened to");
     }
 
-    fn judge(&mut self, outcome: &holdfast_smtp::client::Outcome) {
+    fn judge(&mut self, outcome: &holdfast_smtp::client::SmtpResult) {
         let mut seen: Vec<u32> = outcome.results.iter().map(|r| r.recipient).collect();
         seen.sort_unstable();
         let all = 0..self.envelope.recipients.len() as u32;
@@ -208,8 +208,9 @@ impl Shell {
             assert!(result.reply.len() <= RECORDED_BYTES_MAX);
             assert!(!result.reply.chars().any(char::is_control), "{result:?}");
         }
-        let delivered = |r: &holdfast_smtp::client::RecipientResult| r.fate == Fate::Delivered;
-        let known = outcome.results.iter().any(|r| r.fate == Fate::Known);
+        let delivered =
+            |r: &holdfast_smtp::client::RecipientResult| r.fate == RcptStatus::Delivered;
+        let known = outcome.results.iter().any(|r| r.fate == RcptStatus::Known);
         assert!(!known || self.only_ask, "{outcome:?}");
         if outcome.results.iter().any(delivered) {
             assert!(!self.only_ask, "{outcome:?}");

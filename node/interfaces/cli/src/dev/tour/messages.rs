@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 
-use holdfast_smtp::client::Fate;
+use holdfast_smtp::client::RcptStatus;
 use jiff::fmt::rfc2822;
 use jiff::{SignedDuration, Zoned};
 use tokio::io::AsyncWriteExt;
@@ -93,7 +93,7 @@ async fn send<'a>(
         let results = connection
             .send(sender, &recipients, text.as_bytes())
             .await?;
-        if let Some(other) = results.iter().find(|it| it.fate != Fate::Delivered) {
+        if let Some(other) = results.iter().find(|it| it.fate != RcptStatus::Delivered) {
             return Err(io::Error::other(format!("{node} answers: {}", other.reply)));
         }
         connection.quit().await;

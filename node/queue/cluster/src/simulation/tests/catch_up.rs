@@ -1,7 +1,7 @@
 //! A node that was away while many messages came and were delivered.
 
 use futures::future::join_all;
-use holdfast_ledger::{Command, Outcome, Reply, Verdict, query};
+use holdfast_ledger::{AttemptResult, AttemptStatus, Command, Reply, query};
 use holdfast_mail::{Domain, MessageId};
 
 use crate::Replica;
@@ -65,10 +65,10 @@ pub(crate) async fn deliver(replica: &Replica, messages: &[MessageId]) {
         panic!("no other node has the lease");
     };
     for messages in messages.chunks(OUTCOMES) {
-        let outcomes = messages.iter().map(|message| Outcome {
+        let outcomes = messages.iter().map(|message| AttemptResult {
             message: *message,
             recipient: 0,
-            verdict: Verdict::Delivered,
+            verdict: AttemptStatus::Delivered,
             reply: "250 2.0.0 taken".into(),
         });
         let settle = Command::Settle {

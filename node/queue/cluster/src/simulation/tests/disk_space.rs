@@ -1,6 +1,6 @@
 //! Disks without free space.
 
-use holdfast_ledger::{Command, Outcome, PolicyChange, Reply, Verdict, query};
+use holdfast_ledger::{AttemptResult, AttemptStatus, Command, PolicyChange, Reply, query};
 use holdfast_mail::{BodyRef, Domain};
 
 use crate::Replica;
@@ -24,7 +24,7 @@ impl Simulation {
     }
 
     /// A message that has ended with this answer of the primary. Its sender gets no notification.
-    fn finished_as(&mut self, verdict: Verdict, reply: &str) -> BodyRef {
+    fn finished_as(&mut self, verdict: AttemptStatus, reply: &str) -> BodyRef {
         let body = self.offer(0, BYTES).unwrap();
         let domain = Domain::parse(DOMAIN).unwrap();
         let node = self.replica(0).unwrap().me().id;
@@ -36,7 +36,7 @@ impl Simulation {
         let Reply::Lease { epoch, .. } = self.enter(acquire) else {
             panic!("no lease");
         };
-        let outcomes = vec![Outcome {
+        let outcomes = vec![AttemptResult {
             message: body.id,
             recipient: 0,
             verdict,
@@ -110,8 +110,8 @@ fn one_full_disk_evicts_no_dropped_mail_even_while_another_node_is_down() {
             ..PolicyChange::default()
         },
     });
-    let copy = simulation.finished_as(Verdict::Delivered, "250 ok");
-    let dropped = simulation.finished_as(Verdict::RefusedAsSpam, "550 spam");
+    let copy = simulation.finished_as(AttemptStatus::Delivered, "250 ok");
+    let dropped = simulation.finished_as(AttemptStatus::RefusedAsSpam, "550 spam");
     assert!(simulation.until(30_000, |it| it.has(1, &dropped)));
 
     simulation.fill(1, true);

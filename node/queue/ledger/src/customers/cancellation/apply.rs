@@ -11,7 +11,7 @@ use super::retirement;
 use crate::customers::usage::apply::Movement;
 use crate::customers::{issuer, order, usage};
 use crate::mail::domain;
-use crate::mail::exit::How;
+use crate::mail::exit::EndReason;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::MessageRows;
 use crate::{
@@ -76,7 +76,7 @@ pub(crate) fn expire_held_mail(
     if !query::is_cancellation_over(tx.kv, domain, tx.now)? {
         return refuse(Refusal::Stale);
     }
-    let expired = How::Failed {
+    let expired = EndReason::Failed {
         cause: Cause::Expired,
         reason: proto::DsnReason::Expired,
         notify_from: tx.now,

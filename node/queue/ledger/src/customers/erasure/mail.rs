@@ -14,7 +14,7 @@ use super::Step;
 use crate::customers::submission::sent_list;
 use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
-use crate::mail::exit::How;
+use crate::mail::exit::EndReason;
 use crate::mail::notification::pending_dsn;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, domains, keys};
@@ -213,7 +213,7 @@ fn end_recipients(tx: &mut Tx<'_>, step: &Step<'_>, mail: &Message) -> Result<Ve
             }
         } else if let Some(mut rows) = MessageRows::find(tx.kv, domain, envelope.id)? {
             for state in State::OPEN {
-                rows.end_all(state, &How::Erased);
+                rows.end_all(state, &EndReason::Erased);
             }
             let mut books = Books::open(tx, domain)?;
             rows.put(tx, &mut books, Movement::Discarded)?;

@@ -4,7 +4,7 @@ use holdfast_mail::{Domain, Envelope, ReversePath, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{Inbox, Key, rows};
-use crate::mail::exit::{Ending, How};
+use crate::mail::exit::{EndReason, Ending};
 use crate::row::unreadable;
 use crate::{Kv, KvError, KvRead, level, query, row, tables};
 
@@ -156,13 +156,13 @@ pub(crate) fn record_if_link(
         };
         mail.message.clear();
         match ending.how {
-            How::Delivered => {
+            EndReason::Delivered => {
                 for key in row.keys.iter_mut().filter(|key| key.hash == mail.key) {
                     key.is_delivered = true;
                 }
             }
-            How::Failed { .. } => mail.bounce = Some(ending.answer.reply.clone()),
-            How::Discarded { .. } | How::Deleted { .. } | How::Erased => {}
+            EndReason::Failed { .. } => mail.bounce = Some(ending.answer.reply.clone()),
+            EndReason::Discarded { .. } | EndReason::Deleted { .. } | EndReason::Erased => {}
         }
     })
 }

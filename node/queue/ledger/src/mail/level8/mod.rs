@@ -11,24 +11,24 @@ use holdfast_mail::{Domain, NodeId};
 
 pub(crate) use rounds::{block_at_level_7, is_welcome, note_passed};
 
-use crate::mail::outcome::judge::{Judge, Refusal, Ruling, Standing};
+use crate::mail::outcome::judge::{AttemptJudge, RefusedRecipient, RetryDecision, RoundAgreement};
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer};
-use crate::{Kv, KvError, Outcome, Tx};
+use crate::{AttemptResult, Kv, KvError, Tx};
 use refusals::RefusalJudge;
 use rounds::RoundJudge;
 
-pub(crate) struct Judges {
+pub(crate) struct AttemptJudges {
     refusals: RefusalJudge,
     rounds: Option<RoundJudge>,
 }
 
-impl Judges {
+impl AttemptJudges {
     pub(crate) fn open(
         kv: &dyn Kv,
         books: &Books<'_>,
         node: NodeId,
-        outcomes: &[Outcome],
+        outcomes: &[AttemptResult],
     ) -> Result<Self, KvError> {
         Ok(Self {
             refusals: RefusalJudge::open(kv, books, outcomes)?,
@@ -37,15 +37,15 @@ impl Judges {
     }
 }
 
-impl Judge for Judges {
+impl AttemptJudge for AttemptJudges {
     fn attempt(
         &mut self,
         kv: &mut dyn Kv,
         books: &mut Books<'_>,
         rows: &mut MessageRows<'_>,
-        outcomes: &[&Outcome],
-    ) -> Result<Ruling, KvError> {
-        let before = |outcome: &Outcome| answer(&rows.queued, outcome.recipient);
+        outcomes: &[&AttemptResult],
+    ) -> Result<RetryDecision, KvError> {
+        let before = |outcome: &AttemptResult| answer(&rows.queued, outcome.recipient);
         // If several nodes are refused in one round, only the first refusal enters the history.
         let mut unrecorded = outcomes.to_vec();
         unrecorded
@@ -58,7 +58,7 @@ impl Judge for Judges {
             refusals.all(|outcome| self.refusals.would_count(books, &before(outcome)));
         Ok(match self.rounds.as_mut().filter(|_| !open.is_empty()) {
             Some(rounds) => rounds.attempt(books, rows, &open, would_count),
-            None => Ruling::now(Standing::NeedsNoRound),
+            None => RetryDecision::now(RoundAgreement::NeedsNoRound),
         })
     }
 
@@ -67,10 +67,10 @@ impl Judge for Judges {
         _: &mut Tx<'_>,
         books: &mut Books<'_>,
         rows: &mut MessageRows<'_>,
-        refusal: Refusal,
+        refusal: RefusedRecipient,
     ) -> Result<(), KvError> {
         self.refusals
-            .refused(books, rows, refusal.answer, refusal.standing);
+            .refused(books, rows, refusal.answer, refusal.agreement);
         Ok(())
     }
 

@@ -13,17 +13,17 @@ use std::time::Duration;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::mail::exit::How;
+use crate::mail::exit::EndReason;
 use crate::mail::finished;
-use crate::mail::outcome::judge::Standing;
+use crate::mail::outcome::judge::RoundAgreement;
 use crate::mail::probation::health;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer};
 use crate::row::unreadable;
 use crate::wire::field::Field;
 use crate::{
-    AcceptanceHistory, Cause, Health, Kv, KvError, Outcome, PROOF_KEPT, Probation,
-    REFUSED_IN_A_ROW, Refused, Silence, Verdict, level, query, tables, wire,
+    AcceptanceHistory, AttemptResult, AttemptStatus, Cause, Kv, KvError, PROOF_KEPT, PrimaryHealth,
+    Probation, REFUSED_IN_A_ROW, Refused, Silence, level, query, tables, wire,
 };
 
 /// How long the content of mail in a long streak of refusals is kept at least. The customer may be told only after a
@@ -36,7 +36,7 @@ const RETRY_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct RefusalJudge {
     probation: Probation,
-    health: Health,
+    health: PrimaryHealth,
     history: AcceptanceHistory,
     has_history: bool,
     /// This Settle also reports a delivery, so its refusals are not part of a streak.
@@ -48,7 +48,7 @@ impl RefusalJudge {
     pub(super) fn open(
         kv: &dyn Kv,
         books: &Books<'_>,
-        outcomes: &[Outcome],
+        outcomes: &[AttemptResult],
     ) -> Result<Self, KvError> {
         let (mut health, mut history) = query::health_and_history(kv, books.domain)?;
         let is_external = query::is_external(kv, books.domain)?;
@@ -92,7 +92,7 @@ impl RefusalJudge {
         kv: &mut dyn Kv,
         books: &mut Books<'_>,
         rows: &MessageRows<'_>,
-        outcomes: &[&Outcome],
+        outcomes: &[&AttemptResult],
     ) -> Result<(), KvError> {
         if !self.has_history {
             return Ok(());
@@ -121,7 +121,7 @@ impl RefusalJudge {
                 refusals.push(Refused {
                     to: &to.address,
                     reply: &outcome.reply,
-                    is_spam: outcome.verdict == Verdict::RefusedAsSpam,
+                    is_spam: outcome.verdict == AttemptStatus::RefusedAsSpam,
                 });
             }
         }
@@ -153,7 +153,7 @@ impl RefusalJudge {
 
     /// Whether the probation lets this refusal count, if it is the next one.
     pub(super) fn would_count(&self, books: &Books<'_>, answer: &proto::Answer) -> bool {
-        let health = Health {
+        let health = PrimaryHealth {
             refused: self.health.refused.saturating_add(1),
             ..self.health
         };
@@ -166,7 +166,7 @@ impl RefusalJudge {
         books: &mut Books<'_>,
         rows: &mut MessageRows<'_>,
         mut now: proto::Answer,
-        standing: Standing,
+        agreement: RoundAgreement,
     ) {
         let at = books.now;
         self.health.refused = self.health.refused.saturating_add(1);
@@ -174,18 +174,18 @@ impl RefusalJudge {
         let silence =
             Silence::for_recipient(&rows.envelope, now.recipient, cause, false, books.level);
         let counts = counts(self.probation, &self.health, &now, at);
-        let retry_at = match standing {
+        let retry_at = match agreement {
             // Below level 6 no finished mail is kept. So mail whose sender is not notified stays until it expires.
-            Standing::NeedsNoRound
+            RoundAgreement::NeedsNoRound
                 if counts && !books.has_fates() && silence == Some(Silence::Forged) =>
             {
                 None
             }
-            Standing::NeedsNoRound if counts => {
+            RoundAgreement::NeedsNoRound if counts => {
                 if self.is_long_streak() {
                     books.policy.keep_finished = books.policy.keep_finished.max(LONG_STREAK_KEPT);
                 }
-                let how = How::Failed {
+                let how = EndReason::Failed {
                     cause,
                     reason: proto::DsnReason::Refused,
                     notify_from: at,
@@ -210,7 +210,12 @@ fn was_refused_since(answer: &proto::Answer, restarted: Timestamp) -> bool {
     answer.refusals > 0 && answer.first_refused_ms >= restarted.0
 }
 
-fn counts(probation: Probation, health: &Health, answer: &proto::Answer, now: Timestamp) -> bool {
+fn counts(
+    probation: Probation,
+    health: &PrimaryHealth,
+    answer: &proto::Answer,
+    now: Timestamp,
+) -> bool {
     let Probation::For(span) = probation else {
         return false;
     };

@@ -13,16 +13,16 @@ use holdfast_mail::routing::retry;
 use holdfast_mail::{Domain, NodeId, Timestamp};
 
 use super::server::WELCOME_TIME;
-use crate::mail::outcome::judge::{Ruling, Standing};
+use crate::mail::outcome::judge::{RetryDecision, RoundAgreement};
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{self, MessageRows};
 use crate::mail::round::apply::nodes_of_a_round;
 use crate::mail::round::{
-    Failure, GREYLISTING_TIME, OPEN_MAX, RESULT_KEPT, Round, ServerRecord, TURN_TIME,
+    GREYLISTING_TIME, OPEN_MAX, RESULT_KEPT, Round, RoundFailure, ServerRecord, TURN_TIME,
 };
 use crate::{
-    Kv, KvError, KvRead, Outcome, Probation, Refusal, Reply, Tx, Verdict, level, query, refuse,
-    row, tables,
+    AttemptResult, AttemptStatus, Kv, KvError, KvRead, Probation, Refusal, Reply, Tx, level, query,
+    refuse, row, tables,
 };
 
 /// Judges the attempts of one Settle.
@@ -44,7 +44,7 @@ impl RoundJudge {
         kv: &dyn KvRead,
         books: &Books<'_>,
         node: NodeId,
-        outcomes: &[Outcome],
+        outcomes: &[AttemptResult],
     ) -> Result<Option<Self>, KvError> {
         if books.level < level::ROUNDS {
             return Ok(None);
@@ -72,9 +72,9 @@ impl RoundJudge {
         &mut self,
         books: &Books<'_>,
         rows: &mut MessageRows<'_>,
-        outcomes: &[&Outcome],
+        outcomes: &[&AttemptResult],
         would_count: bool,
-    ) -> Ruling {
+    ) -> RetryDecision {
         let mut round = Round::from_row(&rows.queued);
         // The lifetime may have been prolonged.
         let expires_at = books.policy.expires_at(rows.envelope.received_at);
@@ -91,10 +91,10 @@ impl RoundJudge {
             || is_welcome && (self.is_external || self.are_familiar(rows, outcomes));
         let spared = outcomes
             .iter()
-            .find(|outcome| outcome.verdict == Verdict::Spared);
-        let mut ruling = if self.on_duty.is_empty() {
+            .find(|outcome| outcome.verdict == AttemptStatus::Spared);
+        let mut decision = if self.on_duty.is_empty() {
             round.failed.clear();
-            Ruling::now(Standing::NeedsNoRound)
+            RetryDecision::now(RoundAgreement::NeedsNoRound)
         } else if let Some(spared) = spared {
             let was_kept = outcomes
                 .iter()
@@ -104,23 +104,26 @@ impl RoundJudge {
             self.not_delivered(&mut round, outcomes, needs_no_round)
         };
         let attempts = rows.queued.attempts.saturating_add(1);
-        if self.is_external && ruling.refusals == Some(Standing::AwaitsRound) {
-            ruling.refusals = None;
-            ruling.retry_at = Some(self.now.plus(retry::external_delay(attempts)));
+        if self.is_external && decision.refusals == Some(RoundAgreement::AwaitsRound) {
+            decision.refusals = None;
+            decision.retry_at = Some(self.now.plus(retry::external_delay(attempts)));
         }
         if round.is_last() {
             let waits_until = round.is_open().then(|| round.since.plus(TURN_TIME));
             rows.queued.kept_until_ms = waits_until.unwrap_or(self.now).0;
         }
         round.store(&mut rows.queued);
-        ruling
+        decision
     }
 
     /// Whether each refusal has words that all nodes got, or for which its recipient was kept before.
-    fn are_familiar(&self, rows: &MessageRows<'_>, outcomes: &[&Outcome]) -> bool {
-        let mut refusals = outcomes
-            .iter()
-            .filter(|outcome| matches!(outcome.verdict, Verdict::Refused | Verdict::RefusedAsSpam));
+    fn are_familiar(&self, rows: &MessageRows<'_>, outcomes: &[&AttemptResult]) -> bool {
+        let mut refusals = outcomes.iter().filter(|outcome| {
+            matches!(
+                outcome.verdict,
+                AttemptStatus::Refused | AttemptStatus::RefusedAsSpam
+            )
+        });
         refusals.all(|refusal| {
             let words = likeness(&refusal.reply);
             let before = message_rows::answer(&rows.queued, refusal.recipient);
@@ -131,7 +134,7 @@ impl RoundJudge {
     fn delivered(&mut self, round: &mut Round) {
         if round.is_open() && !round.failed.contains(&self.node) {
             self.server.prefer(self.node, self.now);
-            if round.failure() == Failure::Refused {
+            if round.failure() == RoundFailure::Refused {
                 self.server.end_welcome_of(&round.failed);
             }
         }
@@ -144,21 +147,21 @@ impl RoundJudge {
     fn not_delivered(
         &mut self,
         round: &mut Round,
-        outcomes: &[&Outcome],
+        outcomes: &[&AttemptResult],
         needs_no_round: bool,
-    ) -> Ruling {
+    ) -> RetryDecision {
         let find = |verdict| outcomes.iter().find(|outcome| outcome.verdict == verdict);
-        let refusal = find(Verdict::Refused).or_else(|| find(Verdict::RefusedAsSpam));
+        let refusal = find(AttemptStatus::Refused).or_else(|| find(AttemptStatus::RefusedAsSpam));
         if refusal.is_some_and(|refusal| !self.is_common(likeness(&refusal.reply))) {
             self.server.refused(self.node, self.now);
         }
         let refusal = refusal.filter(|_| !needs_no_round);
-        round.notes.is_in_doubt = find(Verdict::InDoubt).is_some();
+        round.notes.is_in_doubt = find(AttemptStatus::InDoubt).is_some();
         let others = [
-            Verdict::Blocked,
-            Verdict::Stalled,
-            Verdict::InDoubt,
-            Verdict::Deferred,
+            AttemptStatus::Blocked,
+            AttemptStatus::Stalled,
+            AttemptStatus::InDoubt,
+            AttemptStatus::Deferred,
         ];
         let Some(outcome) = refusal.or_else(|| others.into_iter().find_map(find)) else {
             if round.is_open() {
@@ -166,7 +169,7 @@ impl RoundJudge {
             }
             round.failed.clear();
             round.notes.tried_by = 0;
-            return Ruling::now(Standing::NeedsNoRound);
+            return RetryDecision::now(RoundAgreement::NeedsNoRound);
         };
         if round.notes.tried_by != self.node.0 {
             round.notes.tried_by = self.node.0;
@@ -179,22 +182,22 @@ impl RoundJudge {
         }
         round.notes.likeness = answer;
         let failure = match outcome.verdict {
-            Verdict::Refused | Verdict::RefusedAsSpam => {
-                return self.failed(round, Failure::Refused);
+            AttemptStatus::Refused | AttemptStatus::RefusedAsSpam => {
+                return self.failed(round, RoundFailure::Refused);
             }
-            Verdict::Blocked => Failure::Blocked,
-            Verdict::Deferred if !self.is_stuck(round) => {
-                round.notes.is_mixed |= round.failure() != Failure::Temporary;
-                return Ruling::now(Standing::NeedsNoRound);
+            AttemptStatus::Blocked => RoundFailure::Blocked,
+            AttemptStatus::Deferred if !self.is_stuck(round) => {
+                round.notes.is_mixed |= round.failure() != RoundFailure::Temporary;
+                return RetryDecision::now(RoundAgreement::NeedsNoRound);
             }
-            Verdict::Stalled => {
+            AttemptStatus::Stalled => {
                 self.server.stalled(self.node, self.now);
-                Failure::Temporary
+                RoundFailure::Temporary
             }
-            _ => Failure::Temporary,
+            _ => RoundFailure::Temporary,
         };
         self.failed(round, failure);
-        Ruling::now(Standing::NeedsNoRound)
+        RetryDecision::now(RoundAgreement::NeedsNoRound)
     }
 
     /// Whether a deferral is a failure of the node: greylisting would be over, and no other mail gets through either.
@@ -206,7 +209,7 @@ impl RoundJudge {
                     .has_accepted(self.node, GREYLISTING_TIME, self.now)
     }
 
-    fn failed(&mut self, round: &mut Round, failure: Failure) -> Ruling {
+    fn failed(&mut self, round: &mut Round, failure: RoundFailure) -> RetryDecision {
         let was_welcome = self.server.has_accepted(self.node, WELCOME_TIME, self.now);
         // A more severe failure restarts the round: nodes that were only deferred or cut off might get through.
         let is_more_severe = failure > round.failure();
@@ -215,21 +218,21 @@ impl RoundJudge {
                 !is_more_severe && self.now.since(Timestamp(round.notes.ended_ms)) < RESULT_KEPT;
             if round.is_last() || had_round && !round.may_have_arrived() {
                 let counts = was_welcome && !round.notes.answers_differ;
-                return Ruling::now(if counts {
-                    Standing::NeedsNoRound
+                return RetryDecision::now(if counts {
+                    RoundAgreement::NeedsNoRound
                 } else {
-                    Standing::AwaitsRound
+                    RoundAgreement::AwaitsRound
                 });
             }
             // After several rounds in which all nodes failed, a refusal with a new text starts a round only when it is
             // repeated.
-            let is_new_refusal = failure == Failure::Refused
+            let is_new_refusal = failure == RoundFailure::Refused
                 && is_more_severe
                 && !self.is_common(round.notes.likeness);
             if is_new_refusal && !self.server.allows_round(self.now) {
                 round.notes.set_failure(failure);
                 round.notes.ended_ms = 0;
-                return Ruling::now(Standing::AwaitsRound);
+                return RetryDecision::now(RoundAgreement::AwaitsRound);
             }
         }
         let is_outdated =
@@ -244,18 +247,18 @@ impl RoundJudge {
 
     /// The node has skipped its attempt. `reply` is the answer that it got for similar messages, or empty if it has
     /// none. `was_kept`: the message was kept as refused before this round.
-    fn spared(&mut self, round: &mut Round, reply: &str, was_kept: bool) -> Ruling {
+    fn spared(&mut self, round: &mut Round, reply: &str, was_kept: bool) -> RetryDecision {
         if !round.is_open() {
-            return Ruling::stays_queued(None);
+            return RetryDecision::stays_queued(None);
         }
         if round.notes.tried_by == self.node.0 && reply.is_empty() {
             // The server accepts the node's other mail, and still gives this refusal. A short block may have had the
             // same words, so the message must be refused at two separate times.
             round.failed.clear();
-            return Ruling::now(if was_kept {
-                Standing::NeedsNoRound
+            return RetryDecision::now(if was_kept {
+                RoundAgreement::NeedsNoRound
             } else {
-                Standing::AwaitsRound
+                RoundAgreement::AwaitsRound
             });
         }
         round.notes.is_mixed |= reply.is_empty();
@@ -263,14 +266,14 @@ impl RoundJudge {
     }
 
     /// Records this node's failure, and decides whether the round ends or waits for the next node.
-    fn end_turn(&mut self, round: &mut Round) -> Ruling {
+    fn end_turn(&mut self, round: &mut Round) -> RetryDecision {
         if !round.failed.contains(&self.node) {
             round.failed.push(self.node);
             round.since = self.now;
         }
         let next = round.next(&self.on_duty, self.now);
         let is_complete = next.untried.is_empty();
-        let is_refusal = round.failure() == Failure::Refused;
+        let is_refusal = round.failure() == RoundFailure::Refused;
         let is_common = self.is_common(round.notes.likeness) && !round.may_have_arrived();
         // The same reply can mean an unknown mailbox for one node, and a block for another.
         let welcome = self.server.last_accepted(self.now);
@@ -279,7 +282,7 @@ impl RoundJudge {
         // Mail that stays queued in any case goes on waiting for a node that is offline.
         let has_timed_out = next.may_end && (is_refusal || round.is_last());
         if !(is_complete || is_known || has_timed_out) {
-            return Ruling::stays_queued(is_refusal.then(|| round.since.plus(TURN_TIME)));
+            return RetryDecision::stays_queued(is_refusal.then(|| round.since.plus(TURN_TIME)));
         }
         let is_alike =
             !(round.notes.is_mixed || round.notes.answers_differ || round.may_have_arrived());
@@ -295,10 +298,10 @@ impl RoundJudge {
             round.notes.ended_ms = self.now.0;
         }
         round.failed.clear();
-        Ruling::now(if counts {
-            Standing::NeedsNoRound
+        RetryDecision::now(if counts {
+            RoundAgreement::NeedsNoRound
         } else {
-            Standing::AwaitsRound
+            RoundAgreement::AwaitsRound
         })
     }
 

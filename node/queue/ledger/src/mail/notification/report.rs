@@ -19,7 +19,7 @@ use super::pending_dsn;
 use crate::customers::allowance;
 use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
-use crate::mail::exit::How;
+use crate::mail::exit::EndReason;
 use crate::mail::lease::bounce_sender;
 use crate::mail::queue::counts::{self, Change};
 use crate::mail::queue::message_rows::shortened;
@@ -180,7 +180,7 @@ pub(crate) fn settle_all(
 pub(crate) fn settle_if_bounce(
     tx: &mut Tx<'_>,
     envelope: &Envelope,
-    how: &How,
+    how: &EndReason,
 ) -> Result<(), KvError> {
     if envelope.reverse_path != ReversePath::Null {
         return Ok(());
@@ -193,10 +193,10 @@ pub(crate) fn settle_if_bounce(
     }
     row::put(tx.kv, &key, &message);
     match how {
-        How::Delivered => settle_all(tx, &key, &bounced, true),
+        EndReason::Delivered => settle_all(tx, &key, &bounced, true),
         // The effects would write the erased address into the history again.
-        How::Erased => tx.without_effects(|tx| settle_all(tx, &key, &bounced, false)),
-        How::Failed { .. } | How::Discarded { .. } | How::Deleted { .. } => {
+        EndReason::Erased => tx.without_effects(|tx| settle_all(tx, &key, &bounced, false)),
+        EndReason::Failed { .. } | EndReason::Discarded { .. } | EndReason::Deleted { .. } => {
             settle_all(tx, &key, &bounced, false)
         }
     }

@@ -11,9 +11,9 @@ use holdfast_mail::routing::retry;
 use holdfast_mail::{Domain, MessageId, NodeId, Unreached, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::judge::{self, Judge, Judges, Ruling, Standing};
+use super::judge::{self, AttemptJudge, AttemptJudges, RetryDecision, RoundAgreement};
 use crate::customers::usage::apply::Movement;
-use crate::mail::exit::How;
+use crate::mail::exit::EndReason;
 use crate::mail::notification::{pending_dsn, report};
 use crate::mail::probation::refusals::RefusalJudge;
 use crate::mail::queue::books::Books;
@@ -21,21 +21,23 @@ use crate::mail::queue::message_rows::{MessageRows, answer, set_answer, shortene
 use crate::mail::round::Round;
 use crate::mail::round::apply::RoundJudge;
 use crate::mail::{exit, fate, lease, level8, message, outage};
-use crate::{Ended, Fate, KvError, Outcome, Refusal, Reply, Tx, Verdict, level, query, refuse};
+use crate::{
+    AttemptResult, AttemptStatus, Ended, Fate, KvError, Refusal, Reply, Tx, level, query, refuse,
+};
 
 pub(crate) fn record(
     tx: &mut Tx<'_>,
     domain: &Domain,
     node: NodeId,
     epoch: u64,
-    outcomes: &[Outcome],
+    outcomes: &[AttemptResult],
 ) -> Result<Reply, KvError> {
     if lease::apply::held_by(tx.kv, domain, node, epoch)?.is_none() {
         return refuse(Refusal::Fenced);
     }
     let books = Books::open(tx, domain)?;
     if books.level < level::TIMED_REFUSALS {
-        let judge = level8::Judges::open(tx.kv, &books, node, outcomes)?;
+        let judge = level8::AttemptJudges::open(tx.kv, &books, node, outcomes)?;
         settle_all(tx, books, node, outcomes, judge)?;
     } else {
         let running = query::running_outage(tx.kv, domain)?.map(|it| it.how);
@@ -45,7 +47,7 @@ pub(crate) fn record(
             outage::stall::end_by_delivery(tx, domain)?;
         }
         let is_recorded_down = running.is_some_and(|how| how != Unreached::Stalled);
-        let judge = Judges {
+        let judge = AttemptJudges {
             refusals: RefusalJudge::open(tx.kv, &books, outcomes, is_recorded_down)?,
             rounds: RoundJudge::open(tx.kv, &books, node, outcomes)?,
         };
@@ -58,11 +60,11 @@ fn settle_all(
     tx: &mut Tx<'_>,
     mut books: Books<'_>,
     node: NodeId,
-    outcomes: &[Outcome],
-    mut judge: impl Judge,
+    outcomes: &[AttemptResult],
+    mut judge: impl AttemptJudge,
 ) -> Result<(), KvError> {
     let domain = books.domain;
-    let mut by_message: BTreeMap<MessageId, Vec<&Outcome>> = BTreeMap::new();
+    let mut by_message: BTreeMap<MessageId, Vec<&AttemptResult>> = BTreeMap::new();
     for outcome in outcomes {
         by_message.entry(outcome.message).or_default().push(outcome);
     }
@@ -82,22 +84,22 @@ fn settle(
     books: &mut Books<'_>,
     mut rows: MessageRows<'_>,
     node: NodeId,
-    outcomes: &[&Outcome],
-    judge: &mut impl Judge,
+    outcomes: &[&AttemptResult],
+    judge: &mut impl AttemptJudge,
 ) -> Result<(), KvError> {
-    let is_spared = outcomes.iter().all(|o| o.verdict == Verdict::Spared);
+    let is_spared = outcomes.iter().all(|o| o.verdict == AttemptStatus::Spared);
     let attempts = rows.queued.attempts.saturating_add((!is_spared).into());
     // Delivered recipients: those that end now, and those that had left the queue during the delivery.
     let mut settled = Vec::new();
     let mut late = Vec::new();
     let mut is_answered = false;
-    let ruling = judge.attempt(tx.kv, books, &mut rows, outcomes)?;
+    let decision = judge.attempt(tx.kv, books, &mut rows, outcomes)?;
     for outcome in outcomes {
         let recipient = outcome.recipient;
         let now = proto::Answer {
             reply: shortened(&outcome.reply),
             at_ms: books.now.0,
-            spam: outcome.verdict == Verdict::RefusedAsSpam,
+            spam: outcome.verdict == AttemptStatus::RefusedAsSpam,
             awaits_round: false,
             ..answer(&rows.queued, recipient)
         };
@@ -109,7 +111,7 @@ fn settle(
                     .iter()
                     .any(|it| it.recipients.contains(&recipient))
                 {
-                    rows.end(now, How::Delivered);
+                    rows.end(now, EndReason::Delivered);
                     settled.push(recipient);
                     is_answered = true;
                 }
@@ -117,41 +119,44 @@ fn settle(
             continue;
         }
         is_answered = true;
-        let standing = match outcome.verdict {
-            Verdict::RefusedForAll => Some(Standing::NeedsNoRound),
-            _ => ruling.refusals,
+        let agreement = match outcome.verdict {
+            AttemptStatus::RefusedForAll => Some(RoundAgreement::NeedsNoRound),
+            _ => decision.refusals,
         };
         let recorded = || Some(answer(&rows.queued, recipient)).filter(|it| it.awaits_round);
         let refusal = match outcome.verdict {
-            Verdict::Spared => recorded(),
-            Verdict::Blocked if ruling.keeps_refusals && recorded().is_some() => recorded(),
-            Verdict::Deferred | Verdict::InDoubt | Verdict::Blocked | Verdict::Stalled => {
+            AttemptStatus::Spared => recorded(),
+            AttemptStatus::Blocked if decision.keeps_refusals && recorded().is_some() => recorded(),
+            AttemptStatus::Deferred
+            | AttemptStatus::InDoubt
+            | AttemptStatus::Blocked
+            | AttemptStatus::Stalled => {
                 rows.queued.last_reply.clone_from(&now.reply);
                 set_answer(&mut rows.queued, now);
                 None
             }
-            Verdict::Delivered | Verdict::Relayed => {
-                rows.end(now, How::Delivered);
+            AttemptStatus::Delivered | AttemptStatus::Relayed => {
+                rows.end(now, EndReason::Delivered);
                 settled.push(recipient);
                 None
             }
-            Verdict::Refused
-            | Verdict::RefusedAsSpam
-            | Verdict::RefusedForAll
-            | Verdict::RefusedRecipient => Some(now),
+            AttemptStatus::Refused
+            | AttemptStatus::RefusedAsSpam
+            | AttemptStatus::RefusedForAll
+            | AttemptStatus::RefusedRecipient => Some(now),
         };
         let Some(mut refusal) = refusal else { continue };
-        refusal.awaits_round = standing.is_none();
-        match standing {
+        refusal.awaits_round = agreement.is_none();
+        match agreement {
             _ if mutant("refused-mail-is-dropped") => {
                 rows.queued.recipients.retain(|it| *it != recipient)
             }
-            Some(standing) => {
+            Some(agreement) => {
                 rows.refused.attempts = attempts;
-                let refusal = judge::Refusal {
+                let refusal = judge::RefusedRecipient {
                     answer: refusal,
                     verdict: outcome.verdict,
-                    standing,
+                    agreement,
                 };
                 judge.refused(tx, books, &mut rows, refusal)?;
             }
@@ -177,7 +182,7 @@ fn settle(
     }
     if !rows.queued.recipients.is_empty() {
         rows.queued.attempts = attempts;
-        schedule(books, &mut rows, node, outcomes, &ruling);
+        schedule(books, &mut rows, node, outcomes, &decision);
     }
     if rows.queued.delay_notified {
         pending_dsn::withdraw(tx.kv, &rows.envelope, Kind::Delayed, &delivered)?;
@@ -195,25 +200,25 @@ fn schedule(
     books: &Books<'_>,
     rows: &mut MessageRows<'_>,
     node: NodeId,
-    outcomes: &[&Outcome],
-    ruling: &Ruling,
+    outcomes: &[&AttemptResult],
+    decision: &RetryDecision,
 ) {
     let has = |verdict| outcomes.iter().any(|outcome| outcome.verdict == verdict);
     let now = books.now;
     let has_rounds = books.level >= level::ROUNDS;
-    if has(Verdict::InDoubt) {
+    if has(AttemptStatus::InDoubt) {
         rows.queued.doubts = rows.queued.doubts.saturating_add(1);
         rows.queued.retry_at_ms = now.plus(retry::doubt_delay(rows.queued.doubts)).0;
         if !has_rounds {
             Round::default().store(&mut rows.queued);
         }
-    } else if has(Verdict::Blocked) && !ruling.keeps_refusals {
+    } else if has(AttemptStatus::Blocked) && !decision.keeps_refusals {
         rows.queued.retry_at_ms = now.plus(retry::demand_delay(rows.queued.attempts)).0;
         if !has_rounds {
             level8::block_at_level_7(books, rows, node);
         }
-    } else if !has(Verdict::Spared) || ruling.retry_at.is_some() {
-        rows.queued.retry_at_ms = ruling.retry_at.unwrap_or_default().0;
+    } else if !has(AttemptStatus::Spared) || decision.retry_at.is_some() {
+        rows.queued.retry_at_ms = decision.retry_at.unwrap_or_default().0;
     }
 }
 
@@ -239,16 +244,18 @@ fn notify_of_relays(
     tx: &mut Tx<'_>,
     books: &Books<'_>,
     rows: &MessageRows<'_>,
-    outcomes: &[&Outcome],
+    outcomes: &[&AttemptResult],
     settled: &[u32],
 ) -> Result<(), KvError> {
     if books.level < level::RELAYED || fate::is_forged(&rows.envelope, books.level) {
         return Ok(());
     }
     let now = books.now;
-    let is_first_relay = |outcome: &&&Outcome| {
+    let is_first_relay = |outcome: &&&AttemptResult| {
         let is_first = answer(&rows.queued, outcome.recipient).before() != proto::State::Delivered;
-        outcome.verdict == Verdict::Relayed && settled.contains(&outcome.recipient) && is_first
+        outcome.verdict == AttemptStatus::Relayed
+            && settled.contains(&outcome.recipient)
+            && is_first
     };
     let relayed = outcomes.iter().filter(is_first_relay).map(|outcome| {
         let answer = proto::Answer {

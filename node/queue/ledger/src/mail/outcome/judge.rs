@@ -7,11 +7,11 @@ use crate::mail::probation::refusals::RefusalJudge;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::MessageRows;
 use crate::mail::round::apply::RoundJudge;
-use crate::{Kv, KvError, Outcome, Tx, Verdict};
+use crate::{AttemptResult, AttemptStatus, Kv, KvError, Tx};
 
 /// Whether a refusal is known to be about the mail, and not about the node that got it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum RoundAgreement {
     /// No round holds a refusal up. The probation alone decides.
     NeedsNoRound,
     /// The mail is kept, and tried again.
@@ -19,19 +19,19 @@ pub(crate) enum Standing {
 }
 
 /// What an attempt means for a message.
-pub(crate) struct Ruling {
+pub(crate) struct RetryDecision {
     /// `None`: its refused recipients stay queued for the next node.
-    pub(crate) refusals: Option<Standing>,
+    pub(crate) refusals: Option<RoundAgreement>,
     /// When the nodes that have failed try again.
     pub(crate) retry_at: Option<Timestamp>,
     /// This node was blocked, so the refusals that other nodes got remain the last answers.
     pub(crate) keeps_refusals: bool,
 }
 
-impl Ruling {
-    pub(crate) fn now(standing: Standing) -> Self {
+impl RetryDecision {
+    pub(crate) fn now(agreement: RoundAgreement) -> Self {
         Self {
-            refusals: Some(standing),
+            refusals: Some(agreement),
             retry_at: None,
             keeps_refusals: false,
         }
@@ -47,15 +47,15 @@ impl Ruling {
 }
 
 /// Judges the attempts of one Settle, by the rules of one feature level.
-pub(crate) trait Judge {
+pub(crate) trait AttemptJudge {
     /// Notes the answers about one message, and decides about its round.
     fn attempt(
         &mut self,
         kv: &mut dyn Kv,
         books: &mut Books<'_>,
         rows: &mut MessageRows<'_>,
-        outcomes: &[&Outcome],
-    ) -> Result<Ruling, KvError>;
+        outcomes: &[&AttemptResult],
+    ) -> Result<RetryDecision, KvError>;
 
     /// Ends a refused recipient, or keeps it for another attempt.
     fn refused(
@@ -63,36 +63,36 @@ pub(crate) trait Judge {
         tx: &mut Tx<'_>,
         books: &mut Books<'_>,
         rows: &mut MessageRows<'_>,
-        refusal: Refusal,
+        refusal: RefusedRecipient,
     ) -> Result<(), KvError>;
 
     fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError>;
 }
 
 /// The refusal of one recipient, after its round.
-pub(crate) struct Refusal {
+pub(crate) struct RefusedRecipient {
     pub(crate) answer: proto::Answer,
-    pub(crate) verdict: Verdict,
-    pub(crate) standing: Standing,
+    pub(crate) verdict: AttemptStatus,
+    pub(crate) agreement: RoundAgreement,
 }
 
-pub(crate) struct Judges {
+pub(crate) struct AttemptJudges {
     pub(crate) refusals: RefusalJudge,
     pub(crate) rounds: RoundJudge,
 }
 
-impl Judge for Judges {
+impl AttemptJudge for AttemptJudges {
     fn attempt(
         &mut self,
         _: &mut dyn Kv,
         books: &mut Books<'_>,
         rows: &mut MessageRows<'_>,
-        outcomes: &[&Outcome],
-    ) -> Result<Ruling, KvError> {
+        outcomes: &[&AttemptResult],
+    ) -> Result<RetryDecision, KvError> {
         let mut open = outcomes.to_vec();
         open.retain(|outcome| rows.queued.recipients.contains(&outcome.recipient));
         if open.is_empty() {
-            return Ok(Ruling::now(Standing::NeedsNoRound));
+            return Ok(RetryDecision::now(RoundAgreement::NeedsNoRound));
         }
         self.refusals.learn(rows, &open);
         self.refusals.note_first_refusals(rows, &open);
@@ -108,7 +108,7 @@ impl Judge for Judges {
         tx: &mut Tx<'_>,
         books: &mut Books<'_>,
         rows: &mut MessageRows<'_>,
-        refusal: Refusal,
+        refusal: RefusedRecipient,
     ) -> Result<(), KvError> {
         self.refusals.refused(tx, books, rows, refusal)
     }

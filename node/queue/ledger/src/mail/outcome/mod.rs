@@ -11,17 +11,17 @@ use crate::{Seq, Undecodable, wire};
 
 /// The result for one recipient in one delivery attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
+pub struct AttemptResult {
     pub message: MessageId,
     /// Index in the envelope's recipients.
     pub recipient: u32,
-    pub verdict: Verdict,
+    pub verdict: AttemptStatus,
     /// The primary's answer; cut at [`crate::REPLY_TEXT_BYTES_MAX`].
     pub reply: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AttemptStatus {
     /// The primary accepted the message: 2xx after the final dot.
     Delivered,
     /// Delivered to a server without DSN support, so the cluster sends a requested notice of success (RFC 3461).
@@ -63,7 +63,7 @@ pub enum ReportFate {
     Dropped,
 }
 
-impl Verdict {
+impl AttemptStatus {
     pub fn is_delivered(self) -> bool {
         matches!(self, Self::Delivered | Self::Relayed)
     }
@@ -104,28 +104,28 @@ impl ReportOutcome {
     }
 }
 
-impl Outcome {
+impl AttemptResult {
     pub(crate) fn to_proto(&self) -> proto::Outcome {
         proto::Outcome {
             message: self.message.to_bytes().to_vec().into(),
             recipient: self.recipient,
             verdict: match self.verdict {
-                Verdict::Delivered | Verdict::Relayed => proto::Verdict::Delivered,
-                Verdict::Deferred => proto::Verdict::Deferred,
-                Verdict::InDoubt => proto::Verdict::InDoubt,
-                Verdict::Blocked => proto::Verdict::Blocked,
-                Verdict::Stalled => proto::Verdict::Stalled,
-                Verdict::Spared => proto::Verdict::Spared,
-                Verdict::RefusedForAll => proto::Verdict::RefusedForAll,
-                Verdict::Refused | Verdict::RefusedAsSpam | Verdict::RefusedRecipient => {
-                    proto::Verdict::Refused
-                }
+                AttemptStatus::Delivered | AttemptStatus::Relayed => proto::Verdict::Delivered,
+                AttemptStatus::Deferred => proto::Verdict::Deferred,
+                AttemptStatus::InDoubt => proto::Verdict::InDoubt,
+                AttemptStatus::Blocked => proto::Verdict::Blocked,
+                AttemptStatus::Stalled => proto::Verdict::Stalled,
+                AttemptStatus::Spared => proto::Verdict::Spared,
+                AttemptStatus::RefusedForAll => proto::Verdict::RefusedForAll,
+                AttemptStatus::Refused
+                | AttemptStatus::RefusedAsSpam
+                | AttemptStatus::RefusedRecipient => proto::Verdict::Refused,
             }
             .into(),
             reply: self.reply.clone(),
-            relayed: self.verdict == Verdict::Relayed,
-            spam: self.verdict == Verdict::RefusedAsSpam,
-            of_recipient: self.verdict == Verdict::RefusedRecipient,
+            relayed: self.verdict == AttemptStatus::Relayed,
+            spam: self.verdict == AttemptStatus::RefusedAsSpam,
+            of_recipient: self.verdict == AttemptStatus::RefusedRecipient,
         }
     }
 
@@ -134,17 +134,19 @@ impl Outcome {
             message: wire::message_id(&outcome.message)?,
             recipient: outcome.recipient,
             verdict: match proto::Verdict::try_from(outcome.verdict) {
-                Ok(proto::Verdict::Delivered) if outcome.relayed => Verdict::Relayed,
-                Ok(proto::Verdict::Delivered) => Verdict::Delivered,
-                Ok(proto::Verdict::Deferred) => Verdict::Deferred,
-                Ok(proto::Verdict::InDoubt) => Verdict::InDoubt,
-                Ok(proto::Verdict::Blocked) => Verdict::Blocked,
-                Ok(proto::Verdict::Stalled) => Verdict::Stalled,
-                Ok(proto::Verdict::Spared) => Verdict::Spared,
-                Ok(proto::Verdict::RefusedForAll) => Verdict::RefusedForAll,
-                Ok(proto::Verdict::Refused) if outcome.spam => Verdict::RefusedAsSpam,
-                Ok(proto::Verdict::Refused) if outcome.of_recipient => Verdict::RefusedRecipient,
-                Ok(proto::Verdict::Refused) => Verdict::Refused,
+                Ok(proto::Verdict::Delivered) if outcome.relayed => AttemptStatus::Relayed,
+                Ok(proto::Verdict::Delivered) => AttemptStatus::Delivered,
+                Ok(proto::Verdict::Deferred) => AttemptStatus::Deferred,
+                Ok(proto::Verdict::InDoubt) => AttemptStatus::InDoubt,
+                Ok(proto::Verdict::Blocked) => AttemptStatus::Blocked,
+                Ok(proto::Verdict::Stalled) => AttemptStatus::Stalled,
+                Ok(proto::Verdict::Spared) => AttemptStatus::Spared,
+                Ok(proto::Verdict::RefusedForAll) => AttemptStatus::RefusedForAll,
+                Ok(proto::Verdict::Refused) if outcome.spam => AttemptStatus::RefusedAsSpam,
+                Ok(proto::Verdict::Refused) if outcome.of_recipient => {
+                    AttemptStatus::RefusedRecipient
+                }
+                Ok(proto::Verdict::Refused) => AttemptStatus::Refused,
                 Ok(proto::Verdict::Unspecified) | Err(_) => {
                     return Err(Undecodable::unknown("verdict"));
                 }

@@ -3,9 +3,9 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::{AcceptanceHistory, Health, Kv, KvError, Tx, level, query, row, tables};
+use crate::{AcceptanceHistory, Kv, KvError, PrimaryHealth, Tx, level, query, row, tables};
 
-fn put(kv: &mut dyn Kv, domain: &Domain, health: Health, history: AcceptanceHistory) {
+fn put(kv: &mut dyn Kv, domain: &Domain, health: PrimaryHealth, history: AcceptanceHistory) {
     let row = proto::HealthRow {
         since_ms: health.since.0,
         last_ms: health.last.0,
@@ -21,7 +21,7 @@ fn put(kv: &mut dyn Kv, domain: &Domain, health: Health, history: AcceptanceHist
 pub(crate) fn store(
     kv: &mut dyn Kv,
     domain: &Domain,
-    health: Health,
+    health: PrimaryHealth,
     history: AcceptanceHistory,
 ) -> Result<(), KvError> {
     // For a domain without a record, the data is deleted with its last message.
@@ -66,9 +66,9 @@ pub(crate) fn came_back(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError>
     Ok(())
 }
 
-pub(crate) fn restarted_at(restarted: Timestamp) -> Health {
-    Health {
+pub(crate) fn restarted_at(restarted: Timestamp) -> PrimaryHealth {
+    PrimaryHealth {
         restarted,
-        ..Health::default()
+        ..PrimaryHealth::default()
     }
 }

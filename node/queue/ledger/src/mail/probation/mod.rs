@@ -36,7 +36,7 @@ pub const PROOF_KEPT: Duration = Duration::from_secs(30 * 60);
 
 /// How a primary has accepted mail recently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Health {
+pub struct PrimaryHealth {
     /// The beginning of the current run.
     pub since: Timestamp,
     /// The last accepted mail.
@@ -51,7 +51,7 @@ pub struct Health {
     pub refuses_all: bool,
 }
 
-impl Health {
+impl PrimaryHealth {
     /// Records accepted recipients.
     pub(crate) fn add_accepted(&mut self, now: Timestamp, recipients: u64) {
         if self.taken == 0 || now.since(self.last) > PROOF_KEPT {
@@ -89,7 +89,7 @@ impl Doubt {
 /// a time, even if the probation is endless.
 pub fn verification_counts(
     probation: Probation,
-    health: &Health,
+    health: &PrimaryHealth,
     reach: Option<&Reach>,
     is_known: bool,
     level: u32,
@@ -118,7 +118,7 @@ pub fn verification_counts(
 
 impl Probation {
     /// Whether a primary that has been up since this time is past its probation.
-    pub fn is_over(self, health: &Health, up_since: Timestamp, now: Timestamp) -> bool {
+    pub fn is_over(self, health: &PrimaryHealth, up_since: Timestamp, now: Timestamp) -> bool {
         matches!(self, Self::For(span) if now.since(up_since.max(health.restarted)) >= span)
     }
 }
@@ -148,8 +148,8 @@ mod tests {
     }
 
     /// A primary that accepted `taken` recipients at each of these minutes.
-    fn add_accepted(minutes: impl IntoIterator<Item = u32>, taken: u64) -> Health {
-        let mut health = Health::default();
+    fn add_accepted(minutes: impl IntoIterator<Item = u32>, taken: u64) -> PrimaryHealth {
+        let mut health = PrimaryHealth::default();
         for minute in minutes {
             health.add_accepted(at(minute), taken);
         }
@@ -159,24 +159,29 @@ mod tests {
     #[test]
     fn verification_doubts_a_no_only_after_the_probation_began_again() {
         let none = Probation::For(Duration::ZERO);
-        let back = Health {
+        let back = PrimaryHealth {
             restarted: at(0),
-            ..Health::default()
+            ..PrimaryHealth::default()
         };
-        let working = Health {
+        let working = PrimaryHealth {
             restarted: at(0),
             ..add_accepted(0..2, 1)
         };
         // Whether the no is doubted for an unknown recipient, and for a known one.
         for (probation, health, minute, expected) in [
-            (TEN, Health::default(), 1, [false, false]),
+            (TEN, PrimaryHealth::default(), 1, [false, false]),
             (TEN, add_accepted([0], 1), 1, [false, false]),
             (TEN, back, 9, [true, true]),
             (TEN, back, 10, [false, true]),
             (TEN, working, 10, [false, false]),
             (TEN, back, 30, [false, false]),
             (none, back, 0, [false, false]),
-            (Probation::Endless, Health::default(), 1, [false, false]),
+            (
+                Probation::Endless,
+                PrimaryHealth::default(),
+                1,
+                [false, false],
+            ),
             (Probation::Endless, back, 9, [true, true]),
             (Probation::Endless, working, 1_000, [false, true]),
         ] {

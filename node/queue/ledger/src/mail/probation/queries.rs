@@ -5,14 +5,15 @@ use holdfast_proto::ledger as proto;
 
 use crate::mail::round::TURN_TIME;
 use crate::{
-    AcceptanceHistory, Doubt, Health, KvError, KvRead, Probation, Seq, State, query, row, tables,
+    AcceptanceHistory, Doubt, KvError, KvRead, PrimaryHealth, Probation, Seq, State, query, row,
+    tables,
 };
 
 /// The queued messages in which the rest of a backlog is looked for.
 const BACKLOG_ROWS_MAX: usize = 1_024;
 
 /// How the domain's primary has accepted mail recently.
-pub fn health(kv: &dyn KvRead, domain: &Domain) -> Result<Health, KvError> {
+pub fn health(kv: &dyn KvRead, domain: &Domain) -> Result<PrimaryHealth, KvError> {
     Ok(health_and_history(kv, domain)?.0)
 }
 
@@ -57,10 +58,10 @@ pub fn refusals_need_a_person(kv: &dyn KvRead, domain: &Domain) -> Result<bool, 
 pub(crate) fn health_and_history(
     kv: &dyn KvRead,
     domain: &Domain,
-) -> Result<(Health, AcceptanceHistory), KvError> {
+) -> Result<(PrimaryHealth, AcceptanceHistory), KvError> {
     let row: proto::HealthRow = row::get(kv, &tables::health(domain))?.unwrap_or_default();
     let history = AcceptanceHistory(row.habits.unwrap_or_default());
-    let health = Health {
+    let health = PrimaryHealth {
         since: Timestamp(row.since_ms),
         last: Timestamp(row.last_ms),
         taken: row.taken,

@@ -6,15 +6,16 @@ use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::health;
-use super::rule::{Case, Phase, RESTORE_TIME};
-use crate::mail::exit::How;
+use super::rule::{ProbationPhase, RESTORE_TIME, RefusalCase};
+use crate::mail::exit::EndReason;
 use crate::mail::notification::pending_dsn;
-use crate::mail::outcome::judge::{Refusal, Standing};
+use crate::mail::outcome::judge::{RefusedRecipient, RoundAgreement};
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer, set_answer};
 use crate::mail::round::TURN_TIME;
 use crate::{
-    AcceptanceHistory, Cause, Health, Kv, KvError, Outcome, Probation, Refused, Tx, Verdict, query,
+    AcceptanceHistory, AttemptResult, AttemptStatus, Cause, Kv, KvError, PrimaryHealth, Probation,
+    Refused, Tx, query,
 };
 
 /// A proven sender is told that a recipient is refused, if that has lasted so long and the mail is still kept.
@@ -23,7 +24,7 @@ const NOTICE_AFTER: Duration = Duration::from_secs(3600);
 pub(crate) struct RefusalJudge {
     now: Timestamp,
     probation: Probation,
-    health: Health,
+    health: PrimaryHealth,
     history: AcceptanceHistory,
     is_external: bool,
     /// The primary answers, but the end of its outage is not recorded yet.
@@ -36,7 +37,7 @@ impl RefusalJudge {
     pub(crate) fn open(
         kv: &dyn Kv,
         books: &Books<'_>,
-        outcomes: &[Outcome],
+        outcomes: &[AttemptResult],
         is_recorded_down: bool,
     ) -> Result<Self, KvError> {
         let (mut health, mut history) = query::health_and_history(kv, books.domain)?;
@@ -79,7 +80,7 @@ impl RefusalJudge {
     }
 
     /// Notes the answers about the queued recipients of one message, before its refusals are judged.
-    pub(crate) fn learn(&mut self, rows: &MessageRows<'_>, outcomes: &[&Outcome]) {
+    pub(crate) fn learn(&mut self, rows: &MessageRows<'_>, outcomes: &[&AttemptResult]) {
         if self.is_external {
             return;
         }
@@ -116,7 +117,11 @@ impl RefusalJudge {
     }
 
     /// The time of a refused recipient runs from its first refusal, however long the round takes.
-    pub(crate) fn note_first_refusals(&self, rows: &mut MessageRows<'_>, outcomes: &[&Outcome]) {
+    pub(crate) fn note_first_refusals(
+        &self,
+        rows: &mut MessageRows<'_>,
+        outcomes: &[&AttemptResult],
+    ) {
         for refusal in outcomes.iter().filter(|it| it.verdict.is_refused()) {
             let mut before = answer(&rows.queued, refusal.recipient);
             if before.first_refused_ms == 0 {
@@ -127,11 +132,11 @@ impl RefusalJudge {
     }
 
     /// Whether a refusal among these outcomes would end its recipient, if the other nodes agree.
-    pub(crate) fn would_end(&self, rows: &MessageRows<'_>, outcomes: &[&Outcome]) -> bool {
+    pub(crate) fn would_end(&self, rows: &MessageRows<'_>, outcomes: &[&AttemptResult]) -> bool {
         let mut refusals = outcomes.iter().filter(|it| it.verdict.may_be_about_node());
         refusals.any(|refusal| {
             let before = answer(&rows.queued, refusal.recipient);
-            self.case(rows, &before, refusal.verdict).phase(self.now) == Phase::Counts
+            self.case(rows, &before, refusal.verdict).phase(self.now) == ProbationPhase::Counts
         })
     }
 
@@ -141,17 +146,17 @@ impl RefusalJudge {
         tx: &mut Tx<'_>,
         books: &Books<'_>,
         rows: &mut MessageRows<'_>,
-        Refusal {
+        RefusedRecipient {
             mut answer,
             verdict,
-            standing,
-        }: Refusal,
+            agreement,
+        }: RefusedRecipient,
     ) -> Result<(), KvError> {
         let now = self.now;
         self.health.refused = self.health.refused.saturating_add(1);
         let case = self.case(rows, &answer, verdict);
-        if case.phase(now) == Phase::Counts && standing == Standing::NeedsNoRound {
-            let how = How::Failed {
+        if case.phase(now) == ProbationPhase::Counts && agreement == RoundAgreement::NeedsNoRound {
+            let how = EndReason::Failed {
                 cause: Cause::Refused,
                 reason: proto::DsnReason::Refused,
                 notify_from: now,
@@ -167,7 +172,10 @@ impl RefusalJudge {
             let is_real = is_new && (is_proven || self.is_familiar(rows, &answer, verdict));
             self.history.refused_backlog(rows.seq, is_real);
         }
-        let is_of_recipient = matches!(verdict, Verdict::RefusedForAll | Verdict::RefusedRecipient);
+        let is_of_recipient = matches!(
+            verdict,
+            AttemptStatus::RefusedForAll | AttemptStatus::RefusedRecipient
+        );
         let tells_sender = is_proven
             && is_of_recipient
             && refused_for >= NOTICE_AFTER
@@ -182,7 +190,9 @@ impl RefusalJudge {
             rows.refused.delay_notified = true;
             let expires_at = rows.expires_at(books);
             let until = match case.phase(now) {
-                Phase::Kept { until } => Some(expires_at.map_or(until, |end| end.min(until))),
+                ProbationPhase::Kept { until } => {
+                    Some(expires_at.map_or(until, |end| end.min(until)))
+                }
                 _ => expires_at,
             };
             pending_dsn::add_delayed(tx, books, &rows.envelope, &[answer], until)?;
@@ -190,15 +200,20 @@ impl RefusalJudge {
         Ok(())
     }
 
-    fn case(&self, rows: &MessageRows<'_>, before: &proto::Answer, verdict: Verdict) -> Case {
-        Case {
+    fn case(
+        &self,
+        rows: &MessageRows<'_>,
+        before: &proto::Answer,
+        verdict: AttemptStatus,
+    ) -> RefusalCase {
+        RefusalCase {
             probation: self.probation,
             received_at: rows.envelope.received_at,
             // Level 8 has stored no time during a round.
             first_refused_at: query::time(before.first_refused_ms).unwrap_or(self.now),
             returned_at: self.restarted(),
-            is_in_doubt: self.history.refuses_all() || self.refuses_backlog_of(rows),
-            needs_rounds: verdict != Verdict::RefusedForAll,
+            is_distrusted: self.history.refuses_all() || self.refuses_backlog_of(rows),
+            needs_rounds: verdict != AttemptStatus::RefusedForAll,
         }
     }
 
@@ -212,7 +227,7 @@ impl RefusalJudge {
         &self,
         rows: &MessageRows<'_>,
         answer: &proto::Answer,
-        verdict: Verdict,
+        verdict: AttemptStatus,
     ) -> bool {
         let envelope = &rows.envelope;
         if verdict.refuses_content() {
@@ -232,7 +247,7 @@ impl RefusalJudge {
 
 /// After a long outage, the lifetime of its mail could end before the server had its day. So refused mail lives up to a
 /// day longer, if its lifetime is at least a day.
-fn outlast_restore(books: &Books<'_>, rows: &mut MessageRows<'_>, case: &Case) {
+fn outlast_restore(books: &Books<'_>, rows: &mut MessageRows<'_>, case: &RefusalCase) {
     let (Probation::For(probation), Some(expires_at)) =
         (case.probation, books.policy.expires_at(case.received_at))
     else {

@@ -39,7 +39,7 @@ pub fn kept_for(probation: Duration) -> (Duration, Duration) {
 
 /// What is known about a refused recipient.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Case {
+pub(crate) struct RefusalCase {
     pub(crate) probation: Probation,
     pub(crate) received_at: Timestamp,
     pub(crate) first_refused_at: Timestamp,
@@ -47,13 +47,13 @@ pub(crate) struct Case {
     pub(crate) returned_at: Timestamp,
     /// The primary's refusals are not trusted now: it refuses mail of a kind that it used to accept, or it has accepted
     /// nothing from the outage in which this message waited.
-    pub(crate) is_in_doubt: bool,
+    pub(crate) is_distrusted: bool,
     /// The first and the last try are made by every node. So there are fewer tries in between.
     pub(crate) needs_rounds: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum ProbationPhase {
     /// The customer wants the mail kept until a person decides.
     Endless,
     /// The mail is tried until it expires.
@@ -64,20 +64,20 @@ pub(crate) enum Phase {
     Counts,
 }
 
-impl Case {
-    pub(crate) fn phase(&self, now: Timestamp) -> Phase {
+impl RefusalCase {
+    pub(crate) fn phase(&self, now: Timestamp) -> ProbationPhase {
         let Probation::For(probation) = self.probation else {
-            return Phase::Endless;
+            return ProbationPhase::Endless;
         };
         let until = self.kept_until(probation);
         if probation.is_zero() {
-            Phase::Counts
-        } else if self.is_in_doubt && !mutant("doubt-keeps-no-mail") {
-            Phase::InDoubt
+            ProbationPhase::Counts
+        } else if self.is_distrusted && !mutant("doubt-keeps-no-mail") {
+            ProbationPhase::InDoubt
         } else if now < until || mutant("refusals-never-count") {
-            Phase::Kept { until }
+            ProbationPhase::Kept { until }
         } else {
-            Phase::Counts
+            ProbationPhase::Counts
         }
     }
 
@@ -97,7 +97,7 @@ impl Case {
             return None;
         };
         let probation = probation.max(WAIT_MIN);
-        let is_sparse = self.needs_rounds && !self.is_in_doubt;
+        let is_sparse = self.needs_rounds && !self.is_distrusted;
         // A try that is a little early is not repeated.
         let earliest = now.since(self.since()).saturating_add(probation / 2);
         let mut age = probation;
@@ -111,7 +111,7 @@ impl Case {
         let by_age = self.since().plus(age);
         let wait_max = DOUBT_WAIT_MAX.max(probation);
         Some(match self.phase(now) {
-            Phase::Kept { until } if now < until => by_age.min(until),
+            ProbationPhase::Kept { until } if now < until => by_age.min(until),
             _ if earliest < wait_max => by_age.min(now.plus(wait_max)),
             _ => now.plus(wait_max),
         })
@@ -149,7 +149,7 @@ mod tests {
             value.map(|it| it.parse::<u64>().unwrap())
         };
         let first = 1_000;
-        let case = Case {
+        let case = RefusalCase {
             probation: match minutes("probation=") {
                 _ if has("endless") => Probation::Endless,
                 Some(minutes) => Probation::For(Duration::from_secs(60 * minutes)),
@@ -158,14 +158,14 @@ mod tests {
             received_at: minute(first - minutes("waited=").unwrap_or(0)),
             first_refused_at: minute(first),
             returned_at: minute(if has("outage") { first } else { 0 }),
-            is_in_doubt: has("doubt"),
+            is_distrusted: has("doubt"),
             needs_rounds: has("spam"),
         };
         let mut tries = Vec::new();
         let mut next = Some(minute(first));
         while let Some(now) = next.filter(|now| *now < minute(first + 48 * 60)) {
             tries.push((now.since(minute(first)).as_secs() / 60).to_string());
-            if case.phase(now) == Phase::Counts {
+            if case.phase(now) == ProbationPhase::Counts {
                 return tries.join(" ") + " ends";
             }
             next = case.next_try(now);

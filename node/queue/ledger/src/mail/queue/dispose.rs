@@ -10,7 +10,7 @@ use super::message_rows::{MessageRows, join};
 use crate::customers::allowance::Allowance;
 use crate::customers::audit;
 use crate::customers::usage::apply::Movement;
-use crate::mail::exit::How;
+use crate::mail::exit::EndReason;
 use crate::mail::finished::redeliver;
 use crate::row::unreadable;
 use crate::{
@@ -225,10 +225,10 @@ fn change_state(
         }
         Disposal::Discard => {
             let by = request.by.to_owned();
-            rows.end_all(state, &How::Discarded { by });
+            rows.end_all(state, &EndReason::Discarded { by });
         }
         Disposal::Bounce => {
-            let how = How::Failed {
+            let how = EndReason::Failed {
                 cause: Cause::ByHand,
                 reason: match state {
                     State::Refused => proto::DsnReason::Refused,

@@ -14,7 +14,7 @@ use super::counts::Change;
 use crate::customers::allowance;
 use crate::customers::submission::sent;
 use crate::customers::usage::apply::Movement;
-use crate::mail::exit::{self, Ending, How};
+use crate::mail::exit::{self, EndReason, Ending};
 use crate::mail::message::{self, damage};
 use crate::query::envelope_of;
 use crate::row::unreadable;
@@ -145,7 +145,7 @@ impl<'a> MessageRows<'a> {
         self.row(state).map(mem::take).unwrap_or_default()
     }
 
-    pub(crate) fn end_all(&mut self, state: State, how: &How) {
+    pub(crate) fn end_all(&mut self, state: State, how: &EndReason) {
         let row = self.take(state);
         for recipient in &row.recipients {
             self.end(answer(&row, *recipient), how.clone());
@@ -153,7 +153,7 @@ impl<'a> MessageRows<'a> {
     }
 
     /// Ends the recipient of this answer, in whichever row it is.
-    pub(crate) fn end(&mut self, answer: proto::Answer, how: How) {
+    pub(crate) fn end(&mut self, answer: proto::Answer, how: EndReason) {
         for state in State::OPEN {
             if let Some(row) = self.row(state) {
                 row.recipients.retain(|it| *it != answer.recipient);

@@ -11,7 +11,7 @@ use holdfast_proto::ledger as proto;
 use super::books::Books;
 use super::message_rows::{MessageRows, answer};
 use crate::customers::usage::apply::Movement;
-use crate::mail::exit::How;
+use crate::mail::exit::EndReason;
 use crate::mail::notification::pending_dsn;
 use crate::mail::{fate, probation, round};
 use crate::{
@@ -108,7 +108,7 @@ fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool, refuse
         (State::Queued, Cause::Expired, proto::DsnReason::Expired),
         (State::Refused, refused_cause, proto::DsnReason::Refused),
     ] {
-        let how = How::Failed {
+        let how = EndReason::Failed {
             cause,
             reason,
             notify_from,
@@ -122,7 +122,7 @@ fn end_deleted(rows: &mut MessageRows<'_>, now: Timestamp) -> bool {
     let due = rows.has(State::Deleted) && rows.deleted.discard_at_ms <= now.0;
     if due {
         let by = rows.deleted.deleted_by.clone();
-        rows.end_all(State::Deleted, &How::Deleted { by });
+        rows.end_all(State::Deleted, &EndReason::Deleted { by });
     }
     due
 }

@@ -8,14 +8,17 @@ use std::time::Duration;
 use holdfast_mail::routing::retry;
 use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
 
-use super::{Failure, GREYLISTING_TIME, Phase, RESULT_KEPT, Round, ServerRecord, TURN_TIME};
+use super::{
+    GREYLISTING_TIME, RESULT_KEPT, Round, RoundFailure, RoundPhase, ServerRecord, TURN_TIME,
+};
 use crate::mail::level8;
-use crate::mail::outcome::judge::{Ruling, Standing};
+use crate::mail::outcome::judge::{RetryDecision, RoundAgreement};
 use crate::mail::probation::health;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{self, MessageRows};
 use crate::{
-    Effect, Kv, KvError, KvRead, Outcome, Probation, State, Tx, Verdict, query, row, tables,
+    AttemptResult, AttemptStatus, Effect, Kv, KvError, KvRead, Probation, State, Tx, query, row,
+    tables,
 };
 
 /// Judges the attempts of one Settle.
@@ -35,7 +38,7 @@ impl RoundJudge {
         kv: &dyn KvRead,
         books: &Books<'_>,
         node: NodeId,
-        outcomes: &[Outcome],
+        outcomes: &[AttemptResult],
     ) -> Result<Self, KvError> {
         let has_failures = outcomes
             .iter()
@@ -61,15 +64,15 @@ impl RoundJudge {
         &mut self,
         books: &Books<'_>,
         rows: &mut MessageRows<'_>,
-        outcomes: &[&Outcome],
+        outcomes: &[&AttemptResult],
         would_end: bool,
         restarted: Timestamp,
-    ) -> Ruling {
+    ) -> RetryDecision {
         let now = self.now;
         let has = |verdict| outcomes.iter().any(|outcome| outcome.verdict == verdict);
-        if has(Verdict::Spared) {
+        if has(AttemptStatus::Spared) {
             // It was proposed before the upgrade was finalized. The node tries the message again.
-            return Ruling::stays_queued(None);
+            return RetryDecision::stays_queued(None);
         }
         let mut round = Round::from_row(&rows.queued);
         // The lifetime may have been prolonged.
@@ -81,9 +84,9 @@ impl RoundJudge {
         {
             self.delivered(&mut round);
         }
-        let mut ruling = if self.on_duty.is_empty() {
+        let mut decision = if self.on_duty.is_empty() {
             round.failed.clear();
-            Ruling::now(Standing::NeedsNoRound)
+            RetryDecision::now(RoundAgreement::NeedsNoRound)
         } else {
             let has_no_probation =
                 books.policy.probation == Probation::For(Duration::ZERO) && !self.is_external;
@@ -98,22 +101,22 @@ impl RoundJudge {
             };
             self.not_delivered(&mut round, refusal_needs_round, has, needed_since)
         };
-        if self.is_external && ruling.refusals == Some(Standing::AwaitsRound) {
+        if self.is_external && decision.refusals == Some(RoundAgreement::AwaitsRound) {
             let attempts = rows.queued.attempts.saturating_add(1);
-            ruling = Ruling::stays_queued(Some(now.plus(retry::external_delay(attempts))));
+            decision = RetryDecision::stays_queued(Some(now.plus(retry::external_delay(attempts))));
         }
         if round.is_last() {
             let waits_until = round.is_open().then(|| round.since.plus(TURN_TIME));
             rows.queued.kept_until_ms = waits_until.unwrap_or(now).0;
         }
         round.store(&mut rows.queued);
-        ruling
+        decision
     }
 
     fn delivered(&mut self, round: &mut Round) {
         if round.is_open() && !round.failed.contains(&self.node) {
             self.server.prefer(self.node, self.now);
-            if round.failure() != Failure::Temporary {
+            if round.failure() != RoundFailure::Temporary {
                 for node in &round.failed {
                     self.server.shut_out(*node, self.now);
                 }
@@ -128,17 +131,20 @@ impl RoundJudge {
         &mut self,
         round: &mut Round,
         refusal_needs_round: bool,
-        has: impl Fn(Verdict) -> bool,
+        has: impl Fn(AttemptStatus) -> bool,
         needed_since: Timestamp,
-    ) -> Ruling {
-        round.notes.is_in_doubt = has(Verdict::InDoubt);
+    ) -> RetryDecision {
+        round.notes.is_in_doubt = has(AttemptStatus::InDoubt);
         let failure = if refusal_needs_round {
-            Failure::Refused
-        } else if has(Verdict::Blocked) {
+            RoundFailure::Refused
+        } else if has(AttemptStatus::Blocked) {
             // An answer about this node, also a 5xx. It is no refusal, so the mail stays queued.
-            Failure::Blocked
-        } else if has(Verdict::Stalled) || has(Verdict::InDoubt) || has(Verdict::Deferred) {
-            Failure::Temporary
+            RoundFailure::Blocked
+        } else if has(AttemptStatus::Stalled)
+            || has(AttemptStatus::InDoubt)
+            || has(AttemptStatus::Deferred)
+        {
+            RoundFailure::Temporary
         } else {
             // No other node would fare better.
             if round.is_open() {
@@ -146,53 +152,55 @@ impl RoundJudge {
             }
             round.failed.clear();
             round.notes.tried_by = 0;
-            return Ruling::now(Standing::NeedsNoRound);
+            return RetryDecision::now(RoundAgreement::NeedsNoRound);
         };
         if round.notes.tried_by != self.node.0 {
             round.notes.tried_by = self.node.0;
             round.notes.tried_since_ms = self.now.0;
         }
-        if failure == Failure::Temporary {
-            if has(Verdict::Stalled) {
+        if failure == RoundFailure::Temporary {
+            if has(AttemptStatus::Stalled) {
                 self.server.stalled(self.node, self.now);
-            } else if !has(Verdict::InDoubt) && !self.is_stuck(round) {
+            } else if !has(AttemptStatus::InDoubt) && !self.is_stuck(round) {
                 return self.deferred(round);
             }
         }
         let first = round.failed.first().copied();
         let phase = round.record_failure(self.node, failure, needed_since, &self.on_duty, self.now);
         // The node that delivered before the round goes on. Its hand-over would otherwise rank it last.
-        if let Some(first) = first.filter(|_| matches!(phase, Phase::Agreed | Phase::Undecided)) {
+        if let Some(first) =
+            first.filter(|_| matches!(phase, RoundPhase::Agreed | RoundPhase::Undecided))
+        {
             self.server.prefer(first, self.now);
         }
-        let is_round_of_refusals = round.failure() == Failure::Refused;
-        let keeps_refusals = is_round_of_refusals && failure == Failure::Blocked;
+        let is_round_of_refusals = round.failure() == RoundFailure::Refused;
+        let keeps_refusals = is_round_of_refusals && failure == RoundFailure::Blocked;
         match phase {
-            Phase::WaitsForNode if refusal_needs_round || keeps_refusals => Ruling {
+            RoundPhase::WaitsForNode if refusal_needs_round || keeps_refusals => RetryDecision {
                 keeps_refusals,
-                ..Ruling::stays_queued(Some(round.since.plus(TURN_TIME)))
+                ..RetryDecision::stays_queued(Some(round.since.plus(TURN_TIME)))
             },
-            Phase::NotNeeded | Phase::Undecided if refusal_needs_round => {
-                Ruling::now(Standing::AwaitsRound)
+            RoundPhase::NotNeeded | RoundPhase::Undecided if refusal_needs_round => {
+                RetryDecision::now(RoundAgreement::AwaitsRound)
             }
-            Phase::Agreed => Ruling {
+            RoundPhase::Agreed => RetryDecision {
                 keeps_refusals,
-                ..Ruling::now(Standing::NeedsNoRound)
+                ..RetryDecision::now(RoundAgreement::NeedsNoRound)
             },
-            _ => Ruling::now(Standing::NeedsNoRound),
+            _ => RetryDecision::now(RoundAgreement::NeedsNoRound),
         }
     }
 
     /// The node may get through after greylisting. So its turn goes on, and a round of refusals does not pass it over.
-    fn deferred(&self, round: &mut Round) -> Ruling {
-        if round.failure() != Failure::Refused || !round.is_open() {
-            return Ruling::now(Standing::NeedsNoRound);
+    fn deferred(&self, round: &mut Round) -> RetryDecision {
+        if round.failure() != RoundFailure::Refused || !round.is_open() {
+            return RetryDecision::now(RoundAgreement::NeedsNoRound);
         }
         round.failed.retain(|node| *node != self.node);
         round.since = self.now;
-        Ruling {
+        RetryDecision {
             retry_at: round.is_open().then(|| self.now.plus(TURN_TIME)),
-            ..Ruling::now(Standing::NeedsNoRound)
+            ..RetryDecision::now(RoundAgreement::NeedsNoRound)
         }
     }
 
@@ -261,7 +269,7 @@ pub(crate) fn before_expiry(
     round.begin(if is_queued {
         round.failure()
     } else {
-        Failure::Refused
+        RoundFailure::Refused
     });
     round.failed.push(tried_by);
     round.notes.is_last = true;

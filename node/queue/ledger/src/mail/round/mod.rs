@@ -18,7 +18,7 @@ use std::time::Duration;
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-pub use proto::Failure;
+pub use proto::Failure as RoundFailure;
 pub use server::ServerRecord;
 
 /// How long a round waits for its next node. After that the node is skipped.
@@ -35,7 +35,7 @@ pub(crate) const OPEN_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// What follows the failure of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Next {
+pub struct NextTry {
     /// The nodes that have not tried, in the order of `on_duty`. Any fit one takes the work.
     pub untried: Vec<NodeId>,
     /// Whether the mail may end: all nodes have tried, or the wait for the others has timed out.
@@ -43,16 +43,16 @@ pub struct Next {
 }
 
 /// Decides which nodes still have to try. `waited` is the time since the last node failed.
-pub fn next(on_duty: &[NodeId], failed: &[NodeId], waited: Duration) -> Next {
+pub fn next(on_duty: &[NodeId], failed: &[NodeId], waited: Duration) -> NextTry {
     let mut untried = on_duty.to_vec();
     untried.retain(|node| !failed.contains(node));
     let may_end = untried.is_empty() || waited >= TURN_TIME;
-    Next { untried, may_end }
+    NextTry { untried, may_end }
 }
 
 /// Where a round is after the failure of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum RoundPhase {
     /// The message has had its round, so this node tries alone.
     NotNeeded,
     WaitsForNode,
@@ -76,7 +76,7 @@ impl Round {
         !self.failed.is_empty()
     }
 
-    pub fn next(&self, on_duty: &[NodeId], now: Timestamp) -> Next {
+    pub fn next(&self, on_duty: &[NodeId], now: Timestamp) -> NextTry {
         next(on_duty, &self.failed, now.since(self.since))
     }
 
@@ -96,7 +96,7 @@ impl Round {
     }
 
     /// The most severe failure of the round.
-    pub fn failure(&self) -> Failure {
+    pub fn failure(&self) -> RoundFailure {
         self.notes.failure()
     }
 
@@ -110,24 +110,25 @@ impl Round {
     pub(crate) fn record_failure(
         &mut self,
         node: NodeId,
-        failure: Failure,
+        failure: RoundFailure,
         needed_since: Timestamp,
         on_duty: &[NodeId],
         now: Timestamp,
-    ) -> Phase {
+    ) -> RoundPhase {
         // A more severe failure restarts the round: nodes that were only deferred or cut off might get through.
         let is_more_severe = failure > self.failure();
         let had_round =
             self.notes.ended_ms > needed_since.0 && !is_more_severe && !self.may_have_arrived();
         if !self.is_open() && (had_round || self.is_last()) {
-            return Phase::NotNeeded;
+            return RoundPhase::NotNeeded;
         }
         let is_outdated =
             self.failed.contains(&node) && now.since(self.since) >= OPEN_MAX && !self.is_last();
         if !self.is_open() || is_more_severe || is_outdated {
             self.begin(failure);
         }
-        let is_blocked_instead = (self.failure(), failure) == (Failure::Refused, Failure::Blocked);
+        let is_blocked_instead =
+            (self.failure(), failure) == (RoundFailure::Refused, RoundFailure::Blocked);
         self.notes.is_mixed |= failure != self.failure() && !is_blocked_instead;
         if !self.failed.contains(&node) {
             self.failed.push(node);
@@ -137,9 +138,10 @@ impl Round {
         let next = self.next(on_duty, now);
         let is_complete = next.untried.is_empty();
         // Mail that stays queued in any case goes on waiting for a node that is offline.
-        let has_timed_out = next.may_end && (self.failure() == Failure::Refused || self.is_last());
+        let has_timed_out =
+            next.may_end && (self.failure() == RoundFailure::Refused || self.is_last());
         if !is_complete && !has_timed_out {
-            return Phase::WaitsForNode;
+            return RoundPhase::WaitsForNode;
         }
         // One listed node must not keep all spam for days.
         let agrees = !self.notes.is_mixed && (self.notes.blocked as usize) * 2 < self.failed.len();
@@ -148,13 +150,13 @@ impl Round {
         }
         self.failed.clear();
         if agrees {
-            Phase::Agreed
+            RoundPhase::Agreed
         } else {
-            Phase::Undecided
+            RoundPhase::Undecided
         }
     }
 
-    pub(crate) fn begin(&mut self, failure: Failure) {
+    pub(crate) fn begin(&mut self, failure: RoundFailure) {
         self.failed.clear();
         self.notes.set_failure(failure);
         self.notes.is_mixed = false;
@@ -184,16 +186,16 @@ mod tests {
     use super::*;
 
     /// Each step is `MINUTE NODE FAILURE`, and `!` after it says that the mail would end. Returns the last phase.
-    fn play(steps: &str) -> Phase {
+    fn play(steps: &str) -> RoundPhase {
         let on_duty = [1, 2, 3].map(NodeId);
         let mut round = Round::default();
         let phases = steps.split(", ").map(|step| {
             let words = Vec::from_iter(step.split(' '));
             let now = Timestamp(1_800_000_000_000 + 60_000 * words[0].parse::<u64>().unwrap());
             let failure = match words[2] {
-                "refused" => Failure::Refused,
-                "blocked" => Failure::Blocked,
-                _ => Failure::Temporary,
+                "refused" => RoundFailure::Refused,
+                "blocked" => RoundFailure::Blocked,
+                _ => RoundFailure::Temporary,
             };
             let needed_since = if words.len() > 3 { now } else { Timestamp(0) };
             round.record_failure(
@@ -209,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_message_needs_the_same_failure_from_all_nodes_that_can_try() {
-        use Phase::{Agreed, NotNeeded, Undecided, WaitsForNode};
+        use RoundPhase::{Agreed, NotNeeded, Undecided, WaitsForNode};
         for (steps, phase) in [
             ("0 1 refused", WaitsForNode),
             ("0 1 refused, 0 1 refused, 0 2 refused", WaitsForNode),

@@ -4,7 +4,7 @@ use holdfast_mail::{Address, BodyRef, Recipient, ReversePath, Timestamp};
 use super::*;
 use crate::customers::account::AccountChange;
 use crate::members::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
-use crate::{MemoryKv, Outcome, Primary, Verdict};
+use crate::{AttemptResult, AttemptStatus, MemoryKv, Primary};
 
 fn member(id: u64, name: &str) -> Member {
     Member {
@@ -191,7 +191,7 @@ impl Old {
     }
 
     /// A server has answered for one recipient.
-    fn settle(&mut self, number: u128, at: &str, recipient: u32, verdict: Verdict) {
+    fn settle(&mut self, number: u128, at: &str, recipient: u32, verdict: AttemptStatus) {
         let acquired = self.enter(Command::AcquireLease {
             domain: domain(at),
             node: ALONE,
@@ -204,7 +204,7 @@ impl Old {
             domain: domain(at),
             node: ALONE,
             epoch,
-            outcomes: vec![Outcome {
+            outcomes: vec![AttemptResult {
                 message: message(number).id,
                 recipient,
                 verdict,
@@ -283,13 +283,13 @@ fn a_message_without_content_goes_whatever_is_left_of_it() {
     old.bounce(1);
     // This also happens to a message that was the only one for its domain.
     old.submit(2, &["external.example"]);
-    old.settle(2, "external.example", 0, Verdict::Refused);
+    old.settle(2, "external.example", 0, AttemptStatus::Refused);
     // A notification is queued for an external domain.
     old.bounce(3);
     old.report(4, 3);
     // One recipient has a pending notification, and the other still waits.
     old.submit(5, &["external.example", "elsewhere.example"]);
-    old.settle(5, "external.example", 0, Verdict::Refused);
+    old.settle(5, "external.example", 0, AttemptStatus::Refused);
     let sorted = sort_mail(&mut old.kv, &mut { LATER }, "restored", false, &|_| false).unwrap();
     let lost: Vec<_> = sorted.without_content.iter().map(|it| it.id).collect();
     assert_eq!(lost, [1, 2, 4, 5].map(|number| message(number).id));
@@ -312,7 +312,7 @@ fn what_was_refused_and_would_be_tried_again_is_set_aside_too() {
     let envelope = message(1);
     old.enter(Command::Accept { envelope });
     // It is not clear yet whether the primary's refusal is correct.
-    old.settle(1, "example.org", 0, Verdict::Refused);
+    old.settle(1, "example.org", 0, AttemptStatus::Refused);
     assert_eq!(query::queued(&old.kv, &home, None, 9).unwrap(), []);
     let refused = query::refused(&old.kv, &home, 9).unwrap();
     assert!(refused[0].retry_at.is_some(), "{refused:?}");
@@ -332,7 +332,7 @@ fn notifications_go_out_in_any_case_and_are_counted() {
         old.report(2, 1);
         old.bounce(3);
         old.submit(4, &["external.example"]);
-        old.settle(4, "external.example", 0, Verdict::Refused);
+        old.settle(4, "external.example", 0, AttemptStatus::Refused);
         let has_body = |id| id != message(4).id;
         let sorted = sort_mail(&mut old.kv, &mut { LATER }, "", keep_queued, &has_body);
         assert_eq!(sorted.unwrap().notifications, 2);
@@ -345,17 +345,17 @@ fn a_message_of_another_survivor_is_taken_as_it_stands_there() {
     let mut other = Old::new();
     // One recipient has got the message.
     other.submit(1, &["external.example", "elsewhere.example"]);
-    other.settle(1, "external.example", 0, Verdict::Delivered);
+    other.settle(1, "external.example", 0, AttemptStatus::Delivered);
     // One message was refused, and its notification is pending.
     other.submit(2, &["external.example"]);
-    other.settle(2, "external.example", 0, Verdict::Refused);
+    other.settle(2, "external.example", 0, AttemptStatus::Refused);
     other.bounce(3);
     other.report(4, 3);
     // The survivor with the newer log knows that this message was delivered.
     for side in [&mut old, &mut other] {
         side.submit(5, &["external.example"]);
     }
-    old.settle(5, "external.example", 0, Verdict::Delivered);
+    old.settle(5, "external.example", 0, AttemptStatus::Delivered);
     let mut when = LATER;
     let taken = take_messages(&mut old.kv, &mut when, &other.kv).unwrap();
     assert_eq!((taken.taken, taken.refused), (4, 0));

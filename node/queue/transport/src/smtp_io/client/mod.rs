@@ -20,7 +20,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use holdfast_ledger::query::Clearance;
 use holdfast_mail::Envelope;
-use holdfast_smtp::client::{Closed, Mail, Options, OriginalClient, Outcome, Session, Step, Tls};
+use holdfast_smtp::client::{
+    Closed, Mail, Options, OriginalClient, Session, SmtpResult, Step, Tls,
+};
 use holdfast_smtp::limits::PIECE_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
@@ -170,13 +172,13 @@ impl Connection {
         _: Clearance,
         mail: Mail,
         content: &mut impl Content,
-    ) -> Option<Outcome> {
+    ) -> Option<SmtpResult> {
         self.send(mail, content).await
     }
 
-    async fn send(&mut self, mail: Mail, content: &mut impl Content) -> Option<Outcome> {
+    async fn send(&mut self, mail: Mail, content: &mut impl Content) -> Option<SmtpResult> {
         if let ClientKnown::Denied(reply) = &self.client_known {
-            return Some(Outcome::of_denied_client(&mail, reply));
+            return Some(SmtpResult::of_denied_client(&mail, reply));
         }
         // An ATRN client has a different source port each time.
         let port = if self.host.is_empty() {
@@ -194,7 +196,7 @@ impl Connection {
     }
 
     /// A callout: sends MAIL and RCPT, but no content. `None`: the session was not ready.
-    pub fn ask(&mut self, envelope: Envelope) -> BoxFuture<'_, Option<Outcome>> {
+    pub fn ask(&mut self, envelope: Envelope) -> BoxFuture<'_, Option<SmtpResult>> {
         Box::pin(async move {
             let recipients = (0..).take(envelope.recipients.len()).collect();
             let mail = Mail {

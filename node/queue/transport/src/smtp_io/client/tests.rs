@@ -4,7 +4,7 @@ use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient, Timestamp}
 use holdfast_net::listen::Listener;
 use holdfast_net::tls;
 use holdfast_net::tls::Trust;
-use holdfast_smtp::client::{Fate, Protocol};
+use holdfast_smtp::client::{Protocol, RcptStatus};
 use holdfast_smtp::login::Login;
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, DuplexStream};
@@ -79,7 +79,7 @@ async fn deliver(
     script: Vec<(&'static str, &'static str)>,
     buffer: usize,
     content: Vec<Result<Bytes, String>>,
-) -> Outcome {
+) -> SmtpResult {
     deliver_within(Duration::MAX, script, buffer, content).await
 }
 
@@ -88,7 +88,7 @@ async fn deliver_within(
     script: Vec<(&'static str, &'static str)>,
     buffer: usize,
     content: Vec<Result<Bytes, String>>,
-) -> Outcome {
+) -> SmtpResult {
     let (ours, theirs) = tokio::io::duplex(buffer);
     tokio::spawn(primary(theirs, script));
     let mut connection = connection(ours, wait_max);
@@ -120,7 +120,7 @@ async fn a_message_goes_through_a_narrow_connection() {
     script.push(("\r\n.\r\n", "250 taken\r\n"));
     let content = vec![Ok(Bytes::from(vec![b'x'; 100_000])), Ok("\r\n".into())];
     let outcome = deliver(script, 16, content).await;
-    assert_eq!(outcome.results[0].fate, Fate::Delivered);
+    assert_eq!(outcome.results[0].fate, RcptStatus::Delivered);
     assert_eq!(outcome.results[0].reply, "250 taken");
 }
 
@@ -140,7 +140,7 @@ async fn content_that_ends_with_an_error_never_gets_its_dot() {
     script.push(("\r\n.\r\n", "250 taken\r\n"));
     let content = vec![Ok("x\r\n".into()), Err("damaged".to_owned())];
     let outcome = deliver(script, 4096, content).await;
-    assert_eq!(outcome.results[0].fate, Fate::Deferred);
+    assert_eq!(outcome.results[0].fate, RcptStatus::Deferred);
     assert!(!outcome.in_doubt && outcome.connection_failed);
 }
 
@@ -151,7 +151,7 @@ async fn a_refusal_in_the_middle_of_a_message_is_heard() {
     script.push(("never", ""));
     let content = vec![Ok(Bytes::from(vec![b'x'; 1_000_000]))];
     let outcome = deliver(script, 64, content).await;
-    assert_eq!(outcome.results[0].fate, Fate::Refused);
+    assert_eq!(outcome.results[0].fate, RcptStatus::Refused);
     assert_eq!(outcome.results[0].reply, "552 too big");
 }
 
@@ -163,8 +163,8 @@ async fn a_primary_that_stops_reading_under_tls_is_heard_and_keeps_no_connection
     let address = listener.address().unwrap();
     let wait_max = Duration::from_secs(20);
     for (answer, fate) in [
-        ("552 5.3.4 too big\r\n", Fate::Refused),
-        ("", Fate::Deferred),
+        ("552 5.3.4 too big\r\n", RcptStatus::Refused),
+        ("", RcptStatus::Deferred),
     ] {
         let in_clear = vec![
             ("", "220 hi\r\n"),
@@ -289,7 +289,7 @@ async fn mail_and_secrets_go_only_to_the_key_that_was_pinned() {
     let mut connection = open(&right, address, "mail.example").await.unwrap();
     let content = Pieces(vec![Ok("hi\r\n".into())]);
     let outcome = connection.send(mail(4), &mut { content }).await.unwrap();
-    assert_eq!(outcome.results[0].fate, Fate::Delivered);
+    assert_eq!(outcome.results[0].fate, RcptStatus::Delivered);
     connection.quit().await;
     primary.abort();
     let heard = heard.lock();
@@ -381,7 +381,7 @@ async fn whatever_letters_a_host_has_in_its_name_it_gets_tls() {
 async fn offer_chunk(
     failures: &Arc<ChunkingFailures>,
     rest: &[(&'static str, &'static str)],
-) -> Option<Outcome> {
+) -> Option<SmtpResult> {
     let envelope = [
         OPENING[0],
         ("EHLO mx.example\r\n", "250-hi\r\n250 CHUNKING\r\n"),
@@ -418,12 +418,12 @@ async fn after_a_firewall_has_masked_cut_or_swallowed_bdat_the_server_gets_data(
         let first = offer_chunk(&failures, &[firewall]).await;
         assert_eq!(first.as_ref().map(|it| it.in_doubt), in_doubt, "{first:?}");
         if let Some(first) = first {
-            assert_eq!(first.results[0].fate, Fate::Deferred);
+            assert_eq!(first.results[0].fate, RcptStatus::Deferred);
             assert_eq!(first.is_untried, !first.in_doubt);
         }
         let data = [("DATA\r\n", "354 go on\r\n"), ("\r\n.\r\n", "250 ok\r\n")];
         let second = offer_chunk(&failures, &data).await.expect("DATA");
-        assert_eq!(second.results[0].fate, Fate::Delivered);
+        assert_eq!(second.results[0].fate, RcptStatus::Delivered);
     }
 }
 
@@ -431,9 +431,9 @@ async fn after_a_firewall_has_masked_cut_or_swallowed_bdat_the_server_gets_data(
 async fn a_server_that_answers_about_the_message_keeps_getting_bdat() {
     let failures = Arc::default();
     for (reply, fate) in [
-        ("554 spam\r\n", Fate::Refused),
-        ("451 later\r\n", Fate::Deferred),
-        ("250 ok\r\n", Fate::Delivered),
+        ("554 spam\r\n", RcptStatus::Refused),
+        ("451 later\r\n", RcptStatus::Deferred),
+        ("250 ok\r\n", RcptStatus::Delivered),
     ] {
         let outcome = offer_chunk(&failures, &[(CHUNK, reply)]).await;
         assert_eq!(outcome.expect("BDAT").results[0].fate, fate);

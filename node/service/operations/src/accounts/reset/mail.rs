@@ -14,7 +14,7 @@ use holdfast_ledger::customers::account::reset::{CONFIRM_TIME, LINK_TIME};
 use holdfast_ledger::query;
 use holdfast_mail::readable::span_in_words;
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient};
-use holdfast_smtp::client::{Fate, Mail};
+use holdfast_smtp::client::{Mail, RcptStatus};
 use holdfast_system::spawn;
 use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::{Destination, Purpose};
@@ -201,9 +201,9 @@ impl Resets {
             result.ok_or_else(|| Error::unavailable("its server closed the connection"))?;
         let why = format!("its server has not accepted it: {}", codes(&result.reply));
         match result.fate {
-            Fate::Delivered => Ok(()),
-            Fate::Refused => Err(Error::conflict(why)),
-            Fate::Deferred | Fate::Known => Err(Error::unavailable(why)),
+            RcptStatus::Delivered => Ok(()),
+            RcptStatus::Refused => Err(Error::conflict(why)),
+            RcptStatus::Deferred | RcptStatus::Known => Err(Error::unavailable(why)),
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{ClientInfo, KvError, KvRead};
-use holdfast_mail::answer::{Deferral, Demand, Subject};
+use holdfast_mail::answer::{DeferralCause, Demand, Subject};
 use holdfast_mail::{Domain, Envelope, Proof, mutant};
 use holdfast_smtp::client::OriginalClient;
 use holdfast_transport::primary::original_client;
@@ -66,8 +66,8 @@ fn is_about_sender(
     let Some(about) = Subject::of_recorded(reply, false) else {
         return Ok(false);
     };
-    let doubts_sender =
-        about == Subject::Us(Demand::SenderPolicy) || Deferral::classify(reply) == Deferral::Sender;
+    let doubts_sender = about == Subject::Us(Demand::SenderPolicy)
+        || DeferralCause::classify(reply) == DeferralCause::Sender;
     Ok(envelope.proof() == Proof::Forged && doubts_sender
         || original_client::is_about_client(about, reply)
             && OriginalClient::from_envelope(envelope)

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{AcceptanceHistory, KvError, KvRead};
-use holdfast_mail::answer::Deferral;
+use holdfast_mail::answer::DeferralCause;
 use holdfast_mail::{Domain, Envelope, MessageId, Proof, Timestamp, mutant};
 
 use super::STALLED_AFTER;
@@ -41,14 +41,14 @@ pub(super) fn evidence(
         if now.since(row.message.at()) < STALLED_AFTER {
             continue;
         }
-        let deferral = Deferral::classify(&row.last_reply);
+        let deferral = DeferralCause::classify(&row.last_reply);
         let is_enough = if row.attempts == 0 {
             // Untried mail proves a stall, unless it waits behind deferred mail for the same mailbox.
-            let mailbox = case(Deferral::BusyMailbox, &row, &envelope, &history);
+            let mailbox = case(DeferralCause::BusyMailbox, &row, &envelope, &history);
             mailbox.is_none_or(|mailbox| !cases.contains(&mailbox))
         } else {
             cases.extend(case(deferral, &row, &envelope, &history));
-            deferral == Deferral::Server && !history.has_accepted_later_mail(row.message)
+            deferral == DeferralCause::Server && !history.has_accepted_later_mail(row.message)
         };
         if is_enough || cases.len() >= CASES_MIN {
             return Ok(Some(row));
@@ -76,9 +76,9 @@ pub(crate) fn is_outage(
     let (mut mailboxes, mut senders) = (BTreeSet::new(), BTreeSet::new());
     for speaker in speakers::oldest(view, domain, ROWS_MAX) {
         let Speaker { row, envelope } = speaker?;
-        let deferral = Deferral::classify(&row.last_reply);
+        let deferral = DeferralCause::classify(&row.last_reply);
         if now.since(row.message.at()) < STALLED_AFTER
-            || deferral == Deferral::BusyMailbox
+            || deferral == DeferralCause::BusyMailbox
             || envelope.proof() == Proof::Forged && !mutant("deferred-spam-is-an-outage")
             || case(deferral, &row, &envelope, &history).is_none()
         {
@@ -99,7 +99,7 @@ pub(crate) fn is_outage(
 
 /// The case that this deferral belongs to. `None`: a healthy server defers such mail too.
 fn case(
-    deferral: Deferral,
+    deferral: DeferralCause,
     row: &QueueEntry,
     envelope: &Envelope,
     history: &AcceptanceHistory,
@@ -113,16 +113,16 @@ fn case(
     let mailbox = || Case::Mailbox(to.local().to_lowercase());
     let is_overtaken = history.has_accepted_later_mail(row.message);
     match deferral {
-        Deferral::Server => Some(Case::Message(row.message)),
-        _ if deferral != Deferral::BusyMailbox && is_overtaken => None,
-        Deferral::Unexplained => Some(Case::Message(row.message)),
+        DeferralCause::Server => Some(Case::Message(row.message)),
+        _ if deferral != DeferralCause::BusyMailbox && is_overtaken => None,
+        DeferralCause::Unexplained => Some(Case::Message(row.message)),
         // A server whose resolver has failed says of every sender that its domain does not exist.
-        Deferral::Sender => {
+        DeferralCause::Sender => {
             let is_checked = envelope.authentication.is_some();
             let is_real = is_checked && proof == Proof::Proven || history.knows_sender(from, proof);
             is_real.then(|| Case::Sender(from.as_str().to_lowercase()))
         }
-        Deferral::UnknownMailbox => history.knows_mailbox(to).then(mailbox),
-        Deferral::BusyMailbox => Some(mailbox()),
+        DeferralCause::UnknownMailbox => history.knows_mailbox(to).then(mailbox),
+        DeferralCause::BusyMailbox => Some(mailbox()),
     }
 }

@@ -2,7 +2,8 @@ use std::sync::Arc;
 
 use holdfast_fixtures::ledger::{Counting, TestState, domain};
 use holdfast_ledger::{
-    ClientInfo, Command, Disposal, Outcome, PolicyChange, Primary, Reply, Route, Verdict,
+    AttemptResult, AttemptStatus, ClientInfo, Command, Disposal, PolicyChange, Primary, Reply,
+    Route,
 };
 use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient, ReversePath};
 
@@ -179,7 +180,7 @@ fn an_outage_is_yellow_and_its_delivery_is_green_while_mail_moves() {
     is(&ledger, "yellow: down");
     ledger.observe(NAME, true);
     is(&ledger, "yellow: waiting");
-    ledger.settle(NAME, Verdict::Delivered, "250 ok");
+    ledger.settle(NAME, AttemptStatus::Delivered, "250 ok");
     is(&ledger, "green:");
     let progress = state_of(&ledger, NAME).progress.unwrap();
     assert_eq!((progress.delivered, progress.all), (1, 3));
@@ -190,8 +191,8 @@ fn an_outage_is_yellow_and_its_delivery_is_green_while_mail_moves() {
     assert_eq!(state_of(&ledger, NAME).progress, None);
     ledger.pass(MINUTE * 15);
     is(&ledger, "red: stalled");
-    ledger.settle(NAME, Verdict::Delivered, "250 ok");
-    ledger.settle(NAME, Verdict::Delivered, "250 ok");
+    ledger.settle(NAME, AttemptStatus::Delivered, "250 ok");
+    ledger.settle(NAME, AttemptStatus::Delivered, "250 ok");
     is(&ledger, "green:");
 }
 
@@ -200,11 +201,11 @@ fn mail_on_its_way_is_no_problem_but_deferred_mail_is() {
     let mut ledger = protected();
     ledger.accept(NAME);
     is(&ledger, "green:");
-    ledger.settle(NAME, Verdict::Deferred, "451 4.7.1 greylisted");
+    ledger.settle(NAME, AttemptStatus::Deferred, "451 4.7.1 greylisted");
     is(&ledger, "yellow: waiting");
     ledger.settle(
         NAME,
-        Verdict::Deferred,
+        AttemptStatus::Deferred,
         "530 5.7.0 Must issue a STARTTLS command first",
     );
     is(&ledger, "red: refuses_nodes");
@@ -215,13 +216,13 @@ fn refusals_change_the_colour_only_if_the_primary_used_to_accept_such_mail() {
     let mut ledger = protected();
     let refuse = |ledger: &mut TestState| {
         ledger.accept(NAME);
-        ledger.settle(NAME, Verdict::RefusedForAll, "550 5.1.1 no such user");
+        ledger.settle(NAME, AttemptStatus::RefusedForAll, "550 5.1.1 no such user");
     };
     (0..20).for_each(|_| refuse(&mut ledger));
     is(&ledger, "green:");
 
     ledger.accept(NAME);
-    ledger.settle(NAME, Verdict::Delivered, "250 ok");
+    ledger.settle(NAME, AttemptStatus::Delivered, "250 ok");
     ledger.pass(MINUTE * 60);
     for _ in 0..holdfast_ledger::REFUSED_IN_A_ROW {
         is(&ledger, "green:");
@@ -255,7 +256,7 @@ fn an_answer_about_a_spammer_does_not_speak_for_the_domain() {
             )
         };
         ledger.enter(Command::Accept { envelope });
-        ledger.settle(NAME, Verdict::Deferred, NO_PTR);
+        ledger.settle(NAME, AttemptStatus::Deferred, NO_PTR);
         ledger.pass(MINUTE * 60);
         is(&ledger, expected);
     }
@@ -456,11 +457,11 @@ fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) {
         panic!("there is one node");
     };
     let verdict = if reply.starts_with('2') {
-        Verdict::Delivered
+        AttemptStatus::Delivered
     } else {
-        Verdict::Deferred
+        AttemptStatus::Deferred
     };
-    let outcomes = vec![Outcome {
+    let outcomes = vec![AttemptResult {
         message,
         recipient: 0,
         verdict,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_fixtures::ledger::{TestState, domain};
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{Command, Member, Outcome, REVIEW_MAX, Reply, Verdict, level};
+use holdfast_ledger::{AttemptResult, AttemptStatus, Command, Member, REVIEW_MAX, Reply, level};
 use holdfast_mail::NodeId;
 
 use super::rules::Rules;
@@ -106,13 +106,13 @@ impl Nodes {
             let outcomes = rows.iter().map(|row| {
                 let (verdict, reply) = server.answer(node, rules.letter(row.message));
                 rules.offered(row.message, verdict, ledger.now);
-                let is_unknown =
-                    verdict == Verdict::RefusedRecipient && self.level < level::TIMED_REFUSALS;
-                Outcome {
+                let is_unknown = verdict == AttemptStatus::RefusedRecipient
+                    && self.level < level::TIMED_REFUSALS;
+                AttemptResult {
                     message: row.message,
                     recipient: 0,
                     verdict: if is_unknown {
-                        Verdict::Refused
+                        AttemptStatus::Refused
                     } else {
                         verdict
                     },

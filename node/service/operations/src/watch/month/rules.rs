@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_fixtures::ledger::{TestState, domain};
-use holdfast_ledger::{Verdict, query};
+use holdfast_ledger::{AttemptStatus, query};
 use holdfast_mail::{MessageId, Proof, Timestamp, dsn};
 
 use super::world::{Kind, Letter, Server, Trouble};
@@ -86,22 +86,24 @@ impl Rules {
         );
     }
 
-    pub(super) fn offered(&mut self, id: MessageId, verdict: Verdict, now: Timestamp) {
+    pub(super) fn offered(&mut self, id: MessageId, verdict: AttemptStatus, now: Timestamp) {
         let mail = self.open.get_mut(&id).unwrap();
         // The count begins anew if a mailbox is back, and the filter sees the message for the first time.
-        if verdict == Verdict::RefusedAsSpam && mail.lacks_mailbox {
+        if verdict == AttemptStatus::RefusedAsSpam && mail.lacks_mailbox {
             mail.offers = 0;
         }
-        mail.lacks_mailbox = verdict == Verdict::RefusedForAll;
-        if verdict != Verdict::Deferred {
+        mail.lacks_mailbox = verdict == AttemptStatus::RefusedForAll;
+        if verdict != AttemptStatus::Deferred {
             mail.offers += 1;
             mail.first_offer.get_or_insert(now);
         }
         if verdict.is_refused() {
             mail.first_refusal.get_or_insert(now);
         }
-        mail.is_recipient_refused |=
-            matches!(verdict, Verdict::RefusedForAll | Verdict::RefusedRecipient);
+        mail.is_recipient_refused |= matches!(
+            verdict,
+            AttemptStatus::RefusedForAll | AttemptStatus::RefusedRecipient
+        );
         mail.is_delivered = verdict.is_delivered();
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_fixtures::ledger::envelope;
-use holdfast_ledger::Verdict;
+use holdfast_ledger::AttemptStatus;
 use holdfast_mail::{Address, Authentication, Envelope, MessageId, Proof, ReversePath, Timestamp};
 
 use super::NAME;
@@ -157,10 +157,13 @@ impl Server {
     }
 
     /// `node` counts from 0.
-    pub(super) fn answer(&self, node: usize, letter: &Letter) -> (Verdict, &'static str) {
+    pub(super) fn answer(&self, node: usize, letter: &Letter) -> (AttemptStatus, &'static str) {
         let is_known = match self.fault {
             Some(Trouble::DiskFull) => {
-                return (Verdict::Deferred, "452 4.3.1 Insufficient system storage");
+                return (
+                    AttemptStatus::Deferred,
+                    "452 4.3.1 Insufficient system storage",
+                );
             }
             Some(Trouble::LostUsers) => false,
             Some(Trouble::LostMailbox) => letter.mailbox > Some(0),
@@ -169,12 +172,14 @@ impl Server {
         let is_shut_out = self.fault == Some(Trouble::ShutsOutNode) && node == 0;
         match is_known {
             false if self.is_vague => (
-                Verdict::RefusedRecipient,
+                AttemptStatus::RefusedRecipient,
                 "550 5.4.1 Recipient address rejected: Access denied",
             ),
-            false => (Verdict::RefusedForAll, "550 5.1.1 User unknown"),
-            true if letter.kind == Kind::Spam || is_shut_out => (Verdict::RefusedAsSpam, SPAM),
-            true => (Verdict::Delivered, "250 2.0.0 Ok"),
+            false => (AttemptStatus::RefusedForAll, "550 5.1.1 User unknown"),
+            true if letter.kind == Kind::Spam || is_shut_out => {
+                (AttemptStatus::RefusedAsSpam, SPAM)
+            }
+            true => (AttemptStatus::Delivered, "250 2.0.0 Ok"),
         }
     }
 }

@@ -1,5 +1,5 @@
 use holdfast_fixtures::ledger::{TestState, domain, envelope};
-use holdfast_ledger::{Command, Outcome, PolicyChange, Verdict, level};
+use holdfast_ledger::{AttemptResult, AttemptStatus, Command, PolicyChange, level};
 use holdfast_mail::{Address, Authentication, Envelope, Proof, ReversePath};
 
 use super::*;
@@ -71,7 +71,9 @@ fn an_outage_makes_three_events_whichever_node_leads() {
     assert_eq!(leader.replace().minutes(1), "server.down");
     assert_eq!(leader.replace().minutes(60), "");
     assert_eq!(leader.server(true).minutes(5), "server.back");
-    leader.ledger.settle(NAME, Verdict::Delivered, "250 ok");
+    leader
+        .ledger
+        .settle(NAME, AttemptStatus::Delivered, "250 ok");
     assert_eq!(leader.replace().minutes(60), "backlog.delivered");
 }
 
@@ -177,7 +179,9 @@ fn a_quota_that_fills_and_empties_makes_each_event_once_an_hour_at_most() {
     for _ in 0..20 {
         leader.ledger.accept(NAME);
         events += &leader.minutes(2);
-        leader.ledger.settle(NAME, Verdict::Delivered, "250 ok");
+        leader
+            .ledger
+            .settle(NAME, AttemptStatus::Delivered, "250 ok");
         events += &leader.minutes(2);
     }
     assert_eq!(events, "quota.full");
@@ -197,7 +201,7 @@ fn mail_that_stands_or_is_about_to_expire_is_news() {
     assert_eq!(leader.minutes(60), "delivery.stalled");
     leader.ledger.settle(
         NAME,
-        Verdict::Deferred,
+        AttemptStatus::Deferred,
         "530 5.7.0 Must issue a STARTTLS command first",
     );
     assert_eq!(leader.minutes(120), "server.refuses mail.expiring");
@@ -230,20 +234,25 @@ fn refusals_are_told_once_and_only_if_the_server_used_to_accept_such_mail() {
             leader.ledger.settle(NAME, verdict, reply);
         }
     };
-    answer(&mut leader, 1, Verdict::Delivered, "250 ok");
-    answer(&mut leader, 20, Verdict::RefusedAsSpam, "550 5.7.1 spam");
+    answer(&mut leader, 1, AttemptStatus::Delivered, "250 ok");
+    answer(
+        &mut leader,
+        20,
+        AttemptStatus::RefusedAsSpam,
+        "550 5.7.1 spam",
+    );
     assert_eq!(leader.minutes(60), "");
     answer(
         &mut leader,
         5,
-        Verdict::RefusedForAll,
+        AttemptStatus::RefusedForAll,
         "550 5.1.1 no such user",
     );
     assert_eq!(leader.minutes(60), "server.refuses");
     answer(
         &mut leader,
         5,
-        Verdict::RefusedForAll,
+        AttemptStatus::RefusedForAll,
         "550 5.1.1 no such user",
     );
     assert_eq!(leader.minutes(25 * 60), "");
@@ -266,10 +275,10 @@ fn deferring(reply: &str, proof: Proof, mailboxes: u64) -> Leader {
             ..envelope(id, &format!("u{}@{NAME}", number % mailboxes))
         };
         ledger.accept_envelope(envelope);
-        outcomes.push(Outcome {
+        outcomes.push(AttemptResult {
             message: id,
             recipient: 0,
-            verdict: Verdict::Deferred,
+            verdict: AttemptStatus::Deferred,
             reply: reply.to_owned(),
         });
     }
@@ -315,6 +324,8 @@ fn a_stall_ends_with_accepted_mail_and_not_with_a_greeting() {
     assert_eq!(leader.minutes(50), "delivery.stalled server.down");
     assert_eq!(leader.server(false).server(true).minutes(60), "");
     assert_eq!(query::is_away(&leader.ledger.kv, &domain(NAME)), Ok(true));
-    leader.ledger.settle(NAME, Verdict::Delivered, "250 ok");
+    leader
+        .ledger
+        .settle(NAME, AttemptStatus::Delivered, "250 ok");
     assert_eq!(leader.minutes(10), "server.back");
 }
