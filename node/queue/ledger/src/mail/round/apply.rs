@@ -8,9 +8,8 @@ use std::time::Duration;
 use holdfast_mail::routing::retry;
 use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
 
-use super::{
-    GREYLISTING_TIME, RESULT_KEPT, Round, RoundFailure, RoundPhase, ServerRecord, TURN_TIME,
-};
+use super::step::{self, FailedAttempt, Setback};
+use super::{GREYLISTING_TIME, RESULT_KEPT, Round, RoundFailure, ServerRecord, TURN_TIME};
 use crate::mail::level8;
 use crate::mail::outcome::judge::{RetryDecision, RoundAgreement};
 use crate::mail::probation::health;
@@ -99,7 +98,15 @@ impl RoundJudge {
             } else {
                 restarted.max(now.minus(RESULT_KEPT))
             };
-            self.not_delivered(&mut round, refusal_needs_round, has, needed_since)
+            let attempt = FailedAttempt {
+                node: self.node,
+                now,
+                setback: Setback::worst(refusal_needs_round, has),
+                may_have_arrived: has(AttemptStatus::InDoubt),
+                other_mail_arrives: self.server.has_accepted(self.node, GREYLISTING_TIME, now),
+                round_needed_since: needed_since,
+            };
+            self.not_delivered(&mut round, &attempt)
         };
         if self.is_external && decision.refusals == Some(RoundAgreement::AwaitsRound) {
             let attempts = rows.queued.attempts.saturating_add(1);
@@ -126,91 +133,16 @@ impl RoundJudge {
         round.failed.clear();
     }
 
-    /// The most severe outcome of any recipient decides for the whole message.
-    fn not_delivered(
-        &mut self,
-        round: &mut Round,
-        refusal_needs_round: bool,
-        has: impl Fn(AttemptStatus) -> bool,
-        needed_since: Timestamp,
-    ) -> RetryDecision {
-        round.notes.is_in_doubt = has(AttemptStatus::InDoubt);
-        let failure = if refusal_needs_round {
-            RoundFailure::Refused
-        } else if has(AttemptStatus::Blocked) {
-            // An answer about this node, also a 5xx. It is no refusal, so the mail stays queued.
-            RoundFailure::Blocked
-        } else if has(AttemptStatus::Stalled)
-            || has(AttemptStatus::InDoubt)
-            || has(AttemptStatus::Deferred)
-        {
-            RoundFailure::Temporary
-        } else {
-            // No other node would fare better.
-            if round.is_open() {
-                self.server.prefer(self.node, self.now);
-            }
-            round.failed.clear();
-            round.notes.tried_by = 0;
-            return RetryDecision::now(RoundAgreement::NeedsNoRound);
-        };
-        if round.notes.tried_by != self.node.0 {
-            round.notes.tried_by = self.node.0;
-            round.notes.tried_since_ms = self.now.0;
+    fn not_delivered(&mut self, round: &mut Round, attempt: &FailedAttempt) -> RetryDecision {
+        let step = step::not_delivered(std::mem::take(round), attempt, &self.on_duty);
+        if attempt.setback == Setback::Stalled {
+            self.server.stalled(self.node, self.now);
         }
-        if failure == RoundFailure::Temporary {
-            if has(AttemptStatus::Stalled) {
-                self.server.stalled(self.node, self.now);
-            } else if !has(AttemptStatus::InDoubt) && !self.is_stuck(round) {
-                return self.deferred(round);
-            }
+        if let Some(node) = step.preferred {
+            self.server.prefer(node, self.now);
         }
-        let first = round.failed.first().copied();
-        let phase = round.record_failure(self.node, failure, needed_since, &self.on_duty, self.now);
-        // The node that delivered before the round goes on. Its hand-over would otherwise rank it last.
-        if let Some(first) =
-            first.filter(|_| matches!(phase, RoundPhase::Agreed | RoundPhase::Undecided))
-        {
-            self.server.prefer(first, self.now);
-        }
-        let is_round_of_refusals = round.failure() == RoundFailure::Refused;
-        let keeps_refusals = is_round_of_refusals && failure == RoundFailure::Blocked;
-        match phase {
-            RoundPhase::WaitsForNode if refusal_needs_round || keeps_refusals => RetryDecision {
-                keeps_refusals,
-                ..RetryDecision::stays_queued(Some(round.since.plus(TURN_TIME)))
-            },
-            RoundPhase::NotNeeded | RoundPhase::Undecided if refusal_needs_round => {
-                RetryDecision::now(RoundAgreement::AwaitsRound)
-            }
-            RoundPhase::Agreed => RetryDecision {
-                keeps_refusals,
-                ..RetryDecision::now(RoundAgreement::NeedsNoRound)
-            },
-            _ => RetryDecision::now(RoundAgreement::NeedsNoRound),
-        }
-    }
-
-    /// The node may get through after greylisting. So its turn goes on, and a round of refusals does not pass it over.
-    fn deferred(&self, round: &mut Round) -> RetryDecision {
-        if round.failure() != RoundFailure::Refused || !round.is_open() {
-            return RetryDecision::now(RoundAgreement::NeedsNoRound);
-        }
-        round.failed.retain(|node| *node != self.node);
-        round.since = self.now;
-        RetryDecision {
-            retry_at: round.is_open().then(|| self.now.plus(TURN_TIME)),
-            ..RetryDecision::now(RoundAgreement::NeedsNoRound)
-        }
-    }
-
-    /// Whether a deferral is a failure of the node: greylisting would be over, and no other mail gets through either.
-    fn is_stuck(&self, round: &Round) -> bool {
-        round.is_last()
-            || round.greylisted_until(self.node, self.now) <= self.now
-                && !self
-                    .server
-                    .has_accepted(self.node, GREYLISTING_TIME, self.now)
+        *round = step.round;
+        step.decision
     }
 
     pub(crate) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {

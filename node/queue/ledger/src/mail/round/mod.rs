@@ -5,13 +5,14 @@
 //! [`next`] decides it for primaries, the relay and the outbox.
 //!
 //! A message gets a round at its first failure, then once a day, and before it ends. Only its own answers count, never
-//! those of other mail. `Round::record_failure` has that rule.
+//! those of other mail. `Round::record_failure` has that rule, and `step.rs` applies it to one attempt.
 //!
 //! A queued message has its [`Round`], and a domain has a [`ServerRecord`] of what the rounds have shown.
 //! `apply.rs` writes both. Replicas must agree, so a change of a number or a rule needs a new feature level.
 
 pub(crate) mod apply;
 pub(crate) mod server;
+mod step;
 
 use std::time::Duration;
 
