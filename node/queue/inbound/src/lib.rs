@@ -67,7 +67,6 @@ use tokio_util::sync::CancellationToken;
 use deferred::DeferredSenders;
 use filters::Filters;
 use metrics::Counters;
-use pass_through::acceptance_history::PassedHistory;
 use pass_through::limits::PassLimits;
 use primary_returned::Primaries;
 use recipient_verification::RecipientVerification;
@@ -164,7 +163,6 @@ struct Shared {
     verification: Arc<RecipientVerification>,
     deferred_senders: Arc<Mutex<DeferredSenders>>,
     pass_limits: PassLimits,
-    passed_history: PassedHistory,
     resolver: Resolver,
     /// The clock that says how long a primary has been up. Tests set it ahead.
     clock: fn() -> Timestamp,
@@ -181,7 +179,6 @@ impl Shared {
             verification: RecipientVerification::new(cluster.clone(), resolver.clone()),
             deferred_senders: Arc::default(),
             pass_limits: PassLimits::default(),
-            passed_history: PassedHistory::default(),
             pickup_requests: dependencies.pickup_requests,
             logins: dependencies.logins,
             cluster,

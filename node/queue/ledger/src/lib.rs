@@ -110,11 +110,9 @@ pub use mail::outcome::{AttemptResult, AttemptStatus, ReportFate, ReportOutcome}
 pub use mail::pause::{PAUSE_MAX, Pause, Stop};
 pub use mail::pickup::acl::{NETWORKS_MAX, PickupAcl};
 pub use mail::pickup::receive_session::RECEIVE_SESSION_TTL_MAX;
-pub use mail::probation::acceptance_history::{AcceptanceHistory, REFUSED_IN_A_ROW, Refused};
-pub use mail::probation::rule::kept_for;
-pub use mail::probation::{
-    Doubt, PROOF_KEPT, PrimaryHealth, is_due_for_retry, verification_counts,
-};
+pub use mail::probation::answer_log::{AnswerKind, AnswerLog, SenderAnswer};
+pub use mail::probation::rule::{LONG_WAIT, kept_for};
+pub use mail::probation::{PROOF_KEPT, PrimaryHealth, is_due_for_retry, verification_counts};
 pub use mail::queue::dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
 pub use mail::queue::review::REVIEW_MAX;
 pub use mail::recipients::apply::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};

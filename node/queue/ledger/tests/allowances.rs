@@ -309,6 +309,7 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
             recipient: 0,
             verdict: AttemptStatus::Refused,
             reply,
+            is_by_filter: false,
         }];
         world.enter(Command::Settle {
             domain: noisy(),
@@ -359,6 +360,7 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
             recipient: 0,
             verdict: AttemptStatus::Delivered,
             reply: "250 ok".to_owned(),
+            is_by_filter: false,
         }];
         world.enter(Command::Settle {
             domain: noisy(),

@@ -78,6 +78,19 @@ impl Envelope {
         checked.map_or(Proof::Proven, |it| it.proof)
     }
 
+    /// The domain of the sender, if SPF or DKIM was checked and has proven it.
+    pub fn proven_domain(&self) -> Option<&Domain> {
+        let checked = self.authentication.as_ref()?;
+        match &self.reverse_path {
+            ReversePath::Mailbox(from)
+                if checked.proof == Proof::Proven && !checked.results.is_empty() =>
+            {
+                from.domain()
+            }
+            _ => None,
+        }
+    }
+
     /// Whether a node has written the message itself. No client can send one like it.
     pub fn is_from_a_node(&self) -> bool {
         self.reverse_path == ReversePath::Null && self.client.is_empty() && !self.helo.is_empty()

@@ -67,6 +67,7 @@ async fn deliver(replica: Replica, history: Shared) {
                     recipient: 0,
                     verdict: AttemptStatus::Delivered,
                     reply: "250 2.0.0 taken".into(),
+                    is_by_filter: false,
                 });
             }
             if outcomes.is_empty() {

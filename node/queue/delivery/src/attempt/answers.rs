@@ -104,6 +104,7 @@ mod tests {
             fate: RcptStatus::Deferred,
             about,
             reply: reply.to_owned(),
+            is_for_content: false,
         }])
     }
 
@@ -172,6 +173,7 @@ mod tests {
                 },
                 about: *about,
                 reply: String::new(),
+                is_for_content: false,
             };
             outcome((0..).zip(abouts).map(result).collect())
         };

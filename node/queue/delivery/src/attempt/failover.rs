@@ -100,6 +100,7 @@ mod tests {
             fate,
             about,
             reply: reply.to_owned(),
+            is_for_content: false,
         };
         Attempt {
             results: answers.iter().map(result).collect(),

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_ledger::level::{DOUBTS, FATES, ROUNDS, TIMED_REFUSALS};
+use holdfast_ledger::level::{ANSWER_LOG, DOUBTS, FATES, ROUNDS, TIMED_REFUSALS};
 use holdfast_ledger::query::Leaving;
 use holdfast_ledger::{AttemptResult as Settled, AttemptStatus};
-use holdfast_mail::answer::{Subject, is_spam, names_unknown_mailbox};
+use holdfast_mail::answer::{Subject, is_by_filter, is_spam, names_unknown_mailbox};
 use holdfast_mail::routing::retry;
 use holdfast_mail::{Envelope, MessageId, Proof};
 use holdfast_smtp::client::{Mail, RcptStatus, RecipientResult, SmtpResult};
@@ -279,6 +279,7 @@ impl Attempt {
                     fate: RcptStatus::Deferred,
                     about: None,
                     reply: why.to_owned(),
+                    is_for_content: false,
                 });
             }
         }
@@ -341,6 +342,9 @@ impl Attempt {
                 }
                 RcptStatus::Refused => AttemptStatus::Refused,
             },
+            is_by_filter: level >= ANSWER_LOG
+                && result.is_for_content
+                && is_by_filter(&result.reply),
             reply: result.reply,
         };
         self.results.into_iter().map(outcome).collect()
@@ -472,6 +476,7 @@ mod tests {
             fate,
             about,
             reply: String::new(),
+            is_for_content: false,
         }
     }
 

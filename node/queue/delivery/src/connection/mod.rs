@@ -174,6 +174,7 @@ impl DeliveryConnection {
                         AttemptStatus::Refused
                     },
                     reply: reply.clone(),
+                    is_by_filter: false,
                 };
                 let progress = Progress {
                     answered: job.entry.pending.clone(),

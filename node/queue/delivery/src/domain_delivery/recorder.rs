@@ -285,6 +285,7 @@ mod tests {
                     recipient,
                     verdict: AttemptStatus::Deferred,
                     reply: "4".repeat(REPLY_TEXT_BYTES_MAX),
+                    is_by_filter: false,
                 })
                 .collect(),
             after: After::Done,

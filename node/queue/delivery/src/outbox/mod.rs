@@ -484,7 +484,7 @@ impl Context {
 
     async fn review(&self, command: Command) -> Result<(), KvError> {
         let events = match &command {
-            Command::Review { domain, seqs } => {
+            Command::Review { domain, seqs, .. } => {
                 outcomes::of_review(&self.cluster.view(), domain, seqs, self.cluster.time())?
             }
             _ => Vec::new(),

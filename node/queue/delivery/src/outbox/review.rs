@@ -9,6 +9,7 @@ use holdfast_ledger::{
     BATCH_BYTES, Command, KvError, KvRead, REVIEW_MAX, Seq, State, is_due_for_retry,
 };
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_transport::primary::real_mail::RealMail;
 use tokio::time::Instant;
 
 /// How often domains with mail are searched. An expiry or a retry can be late by this much.
@@ -69,8 +70,7 @@ impl Reviewer {
                 self.next_cursors.insert(domain.clone(), cursor);
             }
             for seqs in batches(view, domain, seqs)? {
-                let domain = domain.clone();
-                commands.push(Command::Review { domain, seqs });
+                commands.push(RealMail::read(view, domain, now)?.review(seqs)?);
             }
         }
         self.after = domains.get(DOMAINS_MAX - 1).cloned();

@@ -416,6 +416,7 @@ mod tests {
             fate,
             about: None,
             reply: String::new(),
+            is_for_content: false,
         };
         SmtpResult {
             results: vec![result],

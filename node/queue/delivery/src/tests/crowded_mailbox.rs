@@ -176,6 +176,7 @@ impl Play {
                 },
                 about,
                 reply: String::new(),
+                is_for_content: false,
             }],
             connection_failed: hangs_up && about.is_some_and(Subject::is_outage),
             is_begun: stage == Stage::Content,

@@ -154,6 +154,7 @@ impl Play {
                 fate,
                 about,
                 reply: String::new(),
+                is_for_content: false,
             });
         }
         if attempt.connection_failed {

@@ -28,6 +28,8 @@ pub(crate) fn row(seq: u64, to: &[u32]) -> QueueEntry {
         on_hold: false,
         discard_at: None,
         kept_until: None,
+        was_refused: false,
+        first_answered_at: None,
     }
 }
 

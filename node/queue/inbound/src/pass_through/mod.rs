@@ -9,7 +9,6 @@
 //!
 //! The answer to the content is for all recipients. So a message with recipients in several domains is queued.
 
-pub(crate) mod acceptance_history;
 pub(crate) mod limits;
 pub(crate) mod refusals;
 
@@ -386,6 +385,7 @@ mod tests {
                 fate,
                 about: *about,
                 reply: (*reply).to_owned(),
+                is_for_content: false,
             }
         };
         SmtpResult {

@@ -7,7 +7,7 @@ use holdfast_mail::answer::{Subject, names_unknown_mailbox};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PassedRefusals {
-    /// The primary is on probation or in doubt, or it shuts this node out.
+    /// The primary is on probation, refuses real mail, or shuts this node out.
     None,
     MailboxAndContent,
     /// The domain has no probation.

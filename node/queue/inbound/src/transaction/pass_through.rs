@@ -10,12 +10,13 @@ use holdfast_context::history;
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::round::ServerRecord;
-use holdfast_ledger::{Doubt, Probation, Refused, WhileUp};
+use holdfast_ledger::{Probation, WhileUp};
 use holdfast_mail::{Domain, Envelope, Recipient, ReversePath};
 use holdfast_smtp::client::OriginalClient;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 use holdfast_transport::primary::health;
+use holdfast_transport::primary::real_mail::RealMail;
 use tokio::time::{Instant, timeout};
 
 use super::{Transaction, overtaking};
@@ -44,12 +45,7 @@ impl Transaction<'_> {
         let asked = timeout(time_max, asking).await;
         self.waited_for_primary += begin.elapsed();
         let why = match asked {
-            Ok(Ok(refusal)) => {
-                if let (Some(refusal), Some(mail)) = (&refusal, &self.mail) {
-                    self.learn_refusal(domain, &mail.reverse_path, recipient, refusal, false);
-                }
-                return refusal;
-            }
+            Ok(Ok(refusal)) => return refusal,
             Ok(Err(why)) => {
                 self.close_primary_session();
                 why
@@ -141,46 +137,24 @@ impl Transaction<'_> {
             return Some(PassedRefusals::All);
         }
         let health = query::health(&view, domain).ok()?;
-        let history = query::acceptance_history(&view, domain).ok()?;
-        // The ledger does not see passed mail, which can end a doubt about familiar mail. So this node judges that one.
-        let is_in_doubt = self
-            .shared
-            .passed_history
-            .refuses_all(domain, &history, health.last)
-            || query::doubt(&view, domain)
-                .ok()?
-                .is_some_and(|it| it != Doubt::FamiliarMail);
         let cluster = &self.shared.cluster;
+        let real_mail = RealMail::read(&view, domain, cluster.time()).ok()?;
+        let refuses_real_mail = real_mail.refused_share().ok()?.is_some()
+            || real_mail.refuses_whole_backlog().ok()?
+            || query::has_level_9_alarm(&view, domain).ok()?;
         let is_shut_out = ServerRecord::read(&view, domain)
             .ok()?
             .shuts_out(cluster.me().id, cluster.time());
         Some(
-            if is_in_doubt || is_shut_out || !policy.probation.is_over(&health, reach.since, now) {
+            if refuses_real_mail
+                || is_shut_out
+                || !policy.probation.is_over(&health, reach.since, now)
+            {
                 PassedRefusals::None
             } else {
                 PassedRefusals::MailboxAndContent
             },
         )
-    }
-
-    /// Adds a 5xx of the primary to the acceptance history. A refusal of the content counts as spam.
-    fn learn_refusal(
-        &self,
-        domain: &Domain,
-        from: &ReversePath,
-        to: &Recipient,
-        reply: &Reply,
-        is_spam: bool,
-    ) {
-        if reply.code >= 500 {
-            let to = &to.address;
-            let reply = &reply.to_string();
-            let refusal = Refused { to, reply, is_spam };
-            let now = self.shared.cluster.time();
-            self.shared
-                .passed_history
-                .refused(domain, from, refusal, now);
-        }
     }
 
     /// Ends the session with the primary, if there is one. The message is queued.
@@ -213,19 +187,8 @@ impl Transaction<'_> {
             ..history::about("passed", message.envelope().id)
         };
         let bodies = self.shared.cluster.bodies();
-        let domain = primary.domain().clone();
         match Box::pin(primary.deliver(bodies, message.envelope())).await {
             Passed::Answered(reply) => {
-                let envelope = message.envelope();
-                if reply.is_positive() {
-                    self.shared.passed_history.accepted(
-                        &domain,
-                        envelope,
-                        self.shared.cluster.time(),
-                    );
-                } else if let Some(to) = envelope.recipients.first() {
-                    self.learn_refusal(&domain, &envelope.reverse_path, to, &reply, true);
-                }
                 ControlFlow::Break(self.answered_by_primary(reply, message, attempt, begin))
             }
             Passed::Queued(undelivered) => {

@@ -266,9 +266,11 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     Review = "review" {
         domain: Domain,
         seqs: Vec<Seq>,
+        /// Those of them whose expiry raises no alert.
+        routine: Vec<Seq>,
     }
     body: None; repeat: Repeat::Safe;
-    apply: |tx| review::review(tx, domain, seqs);
+    apply: |tx| review::review(tx, domain, seqs, routine);
 
     /// Change a domain's policy, also for mail that is queued already.
     SetPolicy = "set_policy" {
@@ -410,6 +412,16 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: None; repeat: Repeat::Safe;
     apply: |tx| outage::stall::begin(tx, domain, Timestamp(*since_ms), reply);
 
+    /// The primary has refused real mail since `since_ms`. Refused mail that arrives up to `until_ms` is retried until it
+    /// expires.
+    KeepRefusedMail = "keep_refused_mail" {
+        domain: Domain,
+        since_ms: u64,
+        until_ms: u64,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| health::keep_refused_mail(tx, domain, Timestamp(*since_ms), Timestamp(*until_ms));
+
     /// The domain's primary has accepted a message that a node of 0.4.0 has passed through.
     NotePassed = "note_passed" {
         domain: Domain,
@@ -418,7 +430,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: None; repeat: Repeat::Safe;
     apply: |tx| level8::note_passed(tx, domain, *node);
 
-    /// Forget the mail that the primary has accepted so far, as after an outage.
+    /// The server was replaced. Its probation begins again, as after an outage.
     RestartProbation = "restart_probation" {
         domain: Domain,
     }

@@ -25,7 +25,7 @@ fields! {
         Self::Report: FIRST(node, epoch, about, kind, version, envelope = of_notification(envelope)), FATES(merged);
         Self::SettleReports: FIRST(node, epoch, outcomes);
         Self::Dispose: FIRST(domain, how, messages, queued, by), FATES(states);
-        Self::Review: FIRST(domain, seqs);
+        Self::Review: FIRST(domain, seqs), ANSWER_LOG(routine);
         Self::SetPolicy: FIRST(domain, change);
         Self::SetRecipients: FIRST(domain, add, remove, clear);
         Self::CacheAnswer: FIRST(domain, name, node, takes, reply);
@@ -167,6 +167,8 @@ fields! {
         Self::RecordStall: STALLS(domain, since_ms, reply);
         Self::RecordIssuerCheck: ISSUER_CHECKS(domain, id, version, error, is_refused);
         Self::UseRecipientList: PARTIAL_LISTS(domain, has_groups);
+
+        Self::KeepRefusedMail: ANSWER_LOG(domain, since_ms, until_ms);
     }
 }
 

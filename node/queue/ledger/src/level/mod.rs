@@ -26,7 +26,7 @@ pub const FIRST: u32 = 4;
 
 /// The highest level that this version knows. A new cluster begins here. It goes up by one in each
 /// version that adds a command, so that two versions in a row run together.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 
 /// It is recorded that an attempt may have delivered a message.
 pub const DOUBTS: u32 = 5;
@@ -127,7 +127,7 @@ pub const INBOXES: u32 = 6;
 /// A queued message names the nodes that its server has blocked.
 pub const BLOCKS: u32 = 7;
 
-/// The ledger knows what mail a primary usually accepts, and when its probation last began again.
+/// The ledger knows when a primary's probation last began again. Up to level 9, it knows what mail it usually accepts.
 pub const ACCEPTANCE_HISTORY: u32 = 7;
 
 /// A redelivery that expires is missed, also if the message was delivered once.
@@ -185,7 +185,7 @@ pub(crate) const ARRIVED_BOUNCES: u32 = 8;
 pub(crate) const WHOLE_SOURCES: u32 = 8;
 
 /// The doubt about a primary outlasts accepted mail of another kind, and the ledger knows the newest accepted message
-/// (`mail/probation/acceptance_history.rs`).
+/// (`mail/level9/acceptance_history.rs`).
 pub(crate) const LASTING_DOUBT: u32 = 8;
 
 /// Each entry of the audit stores its [`Act`](crate::Act) beside its sentence.
@@ -254,6 +254,10 @@ pub const PARTIAL_LISTS: u32 = 9;
 
 /// Wrong codes have counts of their own, and a new password unlocks an account.
 pub const CODE_COUNTS: u32 = 9;
+
+/// The ledger logs a primary's answers to proven senders, and the nodes decide what they mean
+/// (`mail/probation/answer_log.rs`). Below this level, `mail/level9/` decides.
+pub const ANSWER_LOG: u32 = 10;
 
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {

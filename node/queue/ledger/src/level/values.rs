@@ -47,7 +47,7 @@ fields! {
         Self: FINGERPRINTS(fingerprint, node, client_may_be_gone, besides, primary_may_have_it),
             FATES(is_beyond_quota), CONFIRMED_ANSWERS(wants_confirmation);
     }
-    AttemptResult { Self: FIRST(message, recipient, verdict, reply); }
+    AttemptResult { Self: FIRST(message, recipient, verdict, reply), ANSWER_LOG(is_by_filter); }
     ReportOutcome { Self: FIRST(seq, fate, reply); }
     Observation { Self: FIRST(domain, down), CHECK_TIMES(began), STALLS(how); }
     Primary { Self: FIRST(host, port); }
@@ -108,8 +108,10 @@ fields! {
     Event {
         Self: EVENTS(id, kind = of_enum::<EventKind>(*kind), domain, at_ms, since_ms, until_ms, outage, queued,
                 delivered, undelivered, expired, percent, reason, fix, server, account),
-            ACCEPTANCE_HISTORY(refused), ALARMS(alarms), LASTING_PREPARATION(people);
+            ACCEPTANCE_HISTORY(refused), ALARMS(alarms), LASTING_PREPARATION(people),
+            ANSWER_LOG(refused_senders, accepted_senders, unknown_mailboxes, unknown);
     }
+    holdfast_proto::ledger::UnknownMailbox { Self: ANSWER_LOG(name, messages); }
     // The last two fields came with level 7, but only `apply` sets them.
     Target {
         Self: EVENTS(id, kind = of_enum::<TargetKind>(*kind), address, secret, private, confirmed, added_at_ms,

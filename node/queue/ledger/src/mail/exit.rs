@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use holdfast_mail::dsn::Kind;
-use holdfast_mail::{Domain, Envelope, MessageId, Summary, Timestamp, mutant};
+use holdfast_mail::{Domain, Envelope, MessageId, Proof, Summary, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::{fate, finished};
@@ -21,7 +21,7 @@ use crate::mail::notification::{pending_dsn, report};
 use crate::mail::queue::books::{self, Books};
 use crate::{
     Cause, Content, Effect, Ended, Fate, FateCounts, Finished, Kv, KvError, Seq, Silence, Tx,
-    UNDELETE_TIME, query,
+    UNDELETE_TIME, level, query,
 };
 
 /// Mail that has waited so long stays listed after its delivery, because a person may have seen it in the queue.
@@ -51,6 +51,8 @@ pub(crate) enum EndReason {
         reason: proto::DsnReason,
         /// The earliest time for a notification.
         notify_from: Timestamp,
+        /// It has expired, and that raises no alert.
+        is_routine: bool,
     },
     /// A person ends it now.
     Discarded {
@@ -62,6 +64,29 @@ pub(crate) enum EndReason {
     },
     /// Its customer is erased. It counts as discarded, and is in no list.
     Erased,
+}
+
+impl EndReason {
+    fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Self::Failed {
+                is_routine: true,
+                ..
+            }
+        )
+    }
+
+    fn is_alarm(&self) -> bool {
+        matches!(
+            self,
+            Self::Failed {
+                cause: Cause::Expired,
+                is_routine: false,
+                ..
+            }
+        )
+    }
 }
 
 /// Ends recipients of the message at `seq`. Returns their fates.
@@ -93,14 +118,22 @@ pub(crate) fn end(
         let mut all = endings.iter();
         all.any(|it| matches!(it.how, EndReason::Failed { cause, .. } if cause == wanted))
     };
-    books.undelivered.messages += u64::from(has(Cause::Expired) || has(Cause::Refused));
-    books.undelivered.expired += u64::from(has(Cause::Expired));
+    if has(Cause::Expired) || has(Cause::Refused) {
+        let is_spam = books.level >= level::ANSWER_LOG
+            && envelope.proof() != Proof::Proven
+            && !endings.iter().any(|it| it.how.is_alarm())
+            && !mutant("spam-makes-a-digest");
+        books.undelivered.messages += 1;
+        books.undelivered.expired += u64::from(has(Cause::Expired));
+        books.undelivered.spam += u64::from(is_spam);
+    }
     let is_shortened = (books.policy.grace).is_some_and(|it| envelope.received_at <= it.since);
     let stays_listed = stays_listed(tx.kv, books, envelope)?;
     let mut listed = Vec::new();
     let mut content_kept = Duration::ZERO;
     for (ending, fate) in endings.iter().zip(&fates) {
-        fate::count(&mut books.fates, fate, books.level);
+        let raises_alert = !ending.how.is_routine() && !fate.is_dismissed_at(books.level);
+        fate::count(&mut books.fates, fate, raises_alert);
         let kept = match ending.how {
             EndReason::Delivered if books.policy.keep_delivered.is_zero() && !stays_listed => {
                 continue;
@@ -174,6 +207,7 @@ fn ended(books: &Books<'_>, envelope: &Envelope, ending: &Ending, fate: &Fate) -
         reply: ending.answer.reply.clone(),
         is_spam: ending.answer.spam,
         is_dismissed: fate.is_dismissed_at(books.level),
+        is_routine: ending.how.is_routine(),
     }
 }
 
@@ -266,7 +300,8 @@ pub(crate) fn revise(
             all.push(to.recipient);
             if !is_same_state {
                 fates.reopened += 1;
-                fate::count(&mut fates, &to.fate, query::level(tx.kv)?);
+                let raises_alert = !to.is_routine && !to.fate.is_dismissed_at(query::level(tx.kv)?);
+                fate::count(&mut fates, &to.fate, raises_alert);
                 (to.at, to.is_dismissed) = (tx.now, false);
                 changed.push(to.clone());
             }

@@ -319,14 +319,14 @@ pub(crate) fn is_forged(envelope: &Envelope, level: u32) -> bool {
 /// Recipients that got a fate. Each accepted or reopened recipient is open, or counts in one of the four states.
 pub use holdfast_proto::ledger::FateCounts;
 
-pub(crate) fn count(counts: &mut FateCounts, fate: &Fate, level: u32) {
+pub(crate) fn count(counts: &mut FateCounts, fate: &Fate, raises_alert: bool) {
     *match fate {
         Fate::Delivered => &mut counts.delivered,
         Fate::Bounced { .. } => &mut counts.bounced,
         Fate::Dropped { .. } => &mut counts.dropped,
         Fate::Discarded { .. } => &mut counts.discarded,
     } += 1;
-    counts.missed += u64::from(fate.is_missed() && !fate.is_dismissed_at(level));
+    counts.missed += u64::from(fate.is_missed() && raises_alert);
 }
 
 pub(crate) fn sum(a: FateCounts, b: FateCounts) -> FateCounts {

@@ -9,6 +9,7 @@ pub(crate) mod grace;
 pub(crate) mod lease;
 pub(crate) mod leaving;
 pub(crate) mod level8;
+pub(crate) mod level9;
 pub(crate) mod message;
 pub(crate) mod notification;
 pub(crate) mod outage;

@@ -102,6 +102,7 @@ pub(crate) fn settle() -> Command {
         recipient,
         verdict,
         reply: "250 2.0.0 ok".to_owned(),
+        is_by_filter: false,
     };
     Command::Settle {
         domain: domain(),
@@ -125,6 +126,7 @@ fn relayed() -> Command {
             recipient: 0,
             verdict: AttemptStatus::Relayed,
             reply: "250 2.0.0 ok".to_owned(),
+            is_by_filter: false,
         }],
     }
 }

@@ -340,7 +340,11 @@ impl World {
             let queues = [query::queued, query::refused_after, query::on_hold];
             let rows = queues.map(|read| read(&self.kv, &domain, None, usize::MAX).unwrap());
             let seqs = rows.iter().flatten().map(|row| row.seq).collect();
-            self.enter(Command::Review { domain, seqs });
+            self.enter(Command::Review {
+                domain,
+                seqs,
+                routine: Vec::new(),
+            });
         }
     }
 

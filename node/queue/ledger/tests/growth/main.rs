@@ -174,6 +174,7 @@ impl World {
             recipient: 0,
             verdict,
             reply: "an answer".into(),
+            is_by_filter: false,
         };
         self.enter(Command::Settle {
             domain: domain(to),

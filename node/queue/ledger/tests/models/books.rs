@@ -329,6 +329,7 @@ impl World<Books> {
             8 | 9 => Command::Review {
                 domain,
                 seqs: rows.iter().map(|(_, row)| row.seq).collect(),
+                routine: Vec::new(),
             },
             10 | 11 if !rows.is_empty() => {
                 use Disposal::{Bounce, Delete, Discard, Hold, Release, Requeue, Undelete};

@@ -265,6 +265,7 @@ impl World<Bounces> {
         let reply = self.enter(Command::Review {
             domain: domain.clone(),
             seqs,
+            routine: Vec::new(),
         });
         assert!(matches!(reply, Reply::Disposed { .. }), "{reply:?}");
         let refused = pending(self.refused(domain));

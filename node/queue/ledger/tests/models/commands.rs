@@ -68,6 +68,7 @@ pub(crate) fn settle(
         recipient,
         verdict,
         reply: reply.to_owned(),
+        is_by_filter: false,
     };
     Command::Settle {
         domain,

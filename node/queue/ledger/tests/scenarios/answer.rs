@@ -121,6 +121,21 @@ impl Stage {
                     .map(|usage| usage_line(&usage))
                     .collect()
             }
+            ["answers", name] => {
+                let log = query::answer_log(kv, &domain(name)).unwrap();
+                let entries = log.entries().iter().map(|it| {
+                    format!(
+                        "{:08x} {:?} of {}",
+                        it.sender,
+                        it.kind(),
+                        since(holdfast_mail::Timestamp(it.received_ms))
+                    )
+                });
+                let alarm = query::has_level_9_alarm(kv, &domain(name)).unwrap();
+                entries
+                    .chain(alarm.then(|| "alarm of level 9".to_owned()))
+                    .collect()
+            }
             ["health", name] => {
                 let health = query::health(kv, &domain(name)).unwrap();
                 if health.taken == 0 && health.refused == 0 {
@@ -318,6 +333,8 @@ impl Stage {
                 let name = self.called(row.message);
                 let QueueEntry {
                     is_refused: _,
+                    was_refused: _,
+                    first_answered_at: _,
                     seq,
                     pending,
                     attempts,

@@ -113,7 +113,12 @@ impl Stage {
             }
             ("review", [name, ..]) => Command::Review {
                 domain: domain(name.trim_end_matches(':')),
-                seqs: listed(rest).map(|seq| Seq(epoch(seq))).collect(),
+                seqs: listed(rest)
+                    .map(|seq| Seq(epoch(seq.trim_end_matches(" routine"))))
+                    .collect(),
+                routine: listed(rest)
+                    .filter_map(|seq| Some(Seq(epoch(seq.strip_suffix(" routine")?))))
+                    .collect(),
             },
             (
                 "requeue" | "discard" | "bounce" | "hold" | "release" | "delete" | "undelete"
@@ -361,6 +366,7 @@ impl Stage {
                 _ => panic!("no such verdict: {text}"),
             },
             reply: words.next().unwrap_or_default().to_owned(),
+            is_by_filter: text.ends_with(" (by filter)"),
         }
     }
 }

@@ -23,7 +23,7 @@
 //! acquire DOMAIN by NODE for TIME
 //! renew by NODE for TIME: DOMAIN EPOCH, …
 //! release DOMAIN by NODE epoch EPOCH
-//! settle DOMAIN by NODE epoch EPOCH: MESSAGE/RECIPIENT VERDICT TEXT, …
+//! settle DOMAIN by NODE epoch EPOCH: MESSAGE/RECIPIENT VERDICT TEXT [(by filter)], …
 //! flush DOMAIN via WHO
 //! recipients DOMAIN [clear] [add NAME,…] [remove NAME,…]
 //! stage IMPORT PIECE for DOMAIN [add NAME,…] [remove NAME,…]
@@ -32,7 +32,7 @@
 //! cache DOMAIN NAME|none yes|no   forget DOMAIN NAME,…|all
 //! observe DOMAIN by NODE up|WHY-NOT [began TIME]
 //! policy DOMAIN [recipients any|listed|verify] [yes|no TIME] [delimiter CHAR|none] [hold|delay|probation|keep-finished|keep-delivered TIME] [bytes|messages|sends N] [full later|never] [probe TIME] [ping yes|no] [sender-check mark|off|refuse]
-//! review DOMAIN: SEQ, …
+//! review DOMAIN: SEQ [routine], …
 //! requeue|discard|bounce|hold|release|delete|undelete|redeliver|dismiss|purge DOMAIN [queued] [MESSAGE,…] [only:STATE …]
 //! bounce-sender by NODE for TIME [epoch EPOCH]
 //! report NAME by NODE epoch EPOCH about MESSAGE failed|delayed|relayed version SEQ to ADDRESS [and MESSAGE SEQ …]
@@ -61,7 +61,7 @@
 //! ? finished|missed|expiry|grace|lost|used DOMAIN   ? fates
 //! ? retired   ? delayed cancellations   ? for-former-owner MESSAGE
 //! ? plans   ? quota|bounds DOMAIN   ? usage MONTH
-//! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? refused-bounces   ? bounce-sender   ? audit
+//! ? policy|health|answers|reach|route DOMAIN   ? pending-dsns   ? reports   ? refused-bounces   ? bounce-sender   ? audit
 //! ? zone|outages|curve|announced DOMAIN   ? notices   ? sent DOMAIN|operator
 //! ? bills DOMAIN MONTH   ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
 //! ? inboxes|waiting-outside DOMAIN   ? inbox-has|key-ends|marks DOMAIN INBOX [WHAT …]   ? undelivered MESSAGE

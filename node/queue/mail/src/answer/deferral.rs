@@ -18,6 +18,10 @@ pub enum DeferralCause {
 }
 
 impl DeferralCause {
+    pub fn is_about_a_mailbox(self) -> bool {
+        matches!(self, Self::UnknownMailbox | Self::BusyMailbox)
+    }
+
     /// Reads a recorded answer. A text without a reply code describes a failed connection.
     pub fn classify(reply: &str) -> Self {
         let Some((code, text)) = split(reply) else {

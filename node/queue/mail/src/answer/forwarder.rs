@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use super::mailbox::{CLOSED, FULL, UNKNOWN};
 use super::phrases::{has_any, prose};
-use super::tables::{LISTED_CONTENT, NOT_SPAM, SPAM};
+use super::tables::{LISTED_CONTENT, NO_MAILBOX, SIZE_OR_QUOTA, SPAM};
 use super::{Demand, Stage, by_status};
 use crate::Status;
 
@@ -101,7 +101,15 @@ pub(super) fn demand(stage: Stage, status: Option<Status>, text: &str) -> Option
     if has(FOREIGN_DOMAIN) && !is_of_sender {
         return Some(Demand::OwnDomain);
     }
-    let reasons = [CLOSED, FULL, SPAM, NOT_SPAM, LISTED_CONTENT, OTHER_REASONS];
+    let reasons = [
+        CLOSED,
+        FULL,
+        SPAM,
+        NO_MAILBOX,
+        SIZE_OR_QUOTA,
+        LISTED_CONTENT,
+        OTHER_REASONS,
+    ];
     if reasons.into_iter().any(has) || text.contains("RESOLVER.") {
         None
     } else if has(RELAYING) {

@@ -26,8 +26,8 @@ pub use mailbox::{MailboxState, names_unknown_mailbox};
 pub use phrases::switch::NoPhrases;
 use phrases::{has_any, prose, words};
 use tables::{
-    LISTED_CONTENT, LISTED_SENDING_HOST, NOT_SPAM, OWN_SENDER, PHRASES, SENDER_OF_ANOTHER_LOGIN,
-    SPAM, STATUSES, UNKNOWN_DOMAIN,
+    LISTED_CONTENT, LISTED_SENDING_HOST, NO_MAILBOX, OWN_SENDER, PHRASES, SENDER_OF_ANOTHER_LOGIN,
+    SIZE_OR_QUOTA, SPAM, STATUSES, UNKNOWN_DOMAIN,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -202,7 +202,20 @@ pub fn is_spam(reply: &str) -> bool {
     Subject::of_recorded(reply, false).is_some_and(Subject::may_end_mail)
         && !has_other_reason
         && has_any(&prose, SPAM)
-        && !has_any(&prose, NOT_SPAM)
+        && !has_any(&prose, NO_MAILBOX)
+        && !has_any(&prose, SIZE_OR_QUOTA)
+}
+
+/// Whether a reply after the content is a filter's refusal: any `5.7.x`, unless it is about size or quota. `reply` begins
+/// with its code. An unproven sender gets no bounce for it.
+pub fn is_by_filter(reply: &str) -> bool {
+    split(reply).is_some_and(|(code, text)| {
+        let status = Status::leading(text.trim_start());
+        code >= 500
+            && status.is_some_and(|it| it.subject == 7)
+            && !has_any(&prose(text), SIZE_OR_QUOTA)
+            && !crate::mutant("filtered-spam-bounces")
+    })
 }
 
 /// Whether a refusal is about the sender. If one of the domain's own people wrote the message here, the server has
@@ -358,6 +371,25 @@ mod tests {
             }
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    }
+
+    #[test]
+    fn a_filters_refusal_is_known_by_its_status_whatever_its_words() {
+        for (reply, expected) in [
+            ("550 5.7.1 message content rejected", true),
+            ("554 5.7.1 Nachricht abgelehnt", true),
+            ("550 5.7.1 rejected by DMARC policy for bank.example", true),
+            ("550 5.7.1 the domain of this link does not exist", true),
+            ("552 5.7.0 This message was blocked", true),
+            ("552 5.7.0 Message too large", false),
+            ("550 5.7.1 Quota exceeded", false),
+            ("552 5.3.4 Error: message file too big", false),
+            ("552 5.2.2 Mailbox is full", false),
+            ("451 4.7.1 Try again later", false),
+            ("550 rejected", false),
+        ] {
+            assert_eq!(is_by_filter(reply), expected, "{reply}");
+        }
     }
 
     #[test]

@@ -328,8 +328,8 @@ pub(super) const SPAM: &[&str] = &[
     " blacklisted ",
 ];
 
-/// Phrases of refusals that a sender can do something about. They count also if a spam filter gives the answer.
-pub(super) const NOT_SPAM: &[&str] = &[
+/// This table and the next have refusals that a sender can do something about, also if a spam filter gives the answer.
+pub(super) const NO_MAILBOX: &[&str] = &[
     " user unknown ",
     " unknown user ",
     " no such ",
@@ -337,6 +337,9 @@ pub(super) const NOT_SPAM: &[&str] = &[
     " recipient unknown ",
     " invalid recipient ",
     " does not exist ",
+];
+
+pub(super) const SIZE_OR_QUOTA: &[&str] = &[
     " quota ",
     " mailbox full ",
     " mailbox is full ",

@@ -51,6 +51,7 @@ impl SmtpResult {
                 RcptStatus::Deferred
             },
             about: Some(Subject::Message),
+            is_for_content: false,
             reply: reply.to_owned(),
         };
         Self {
@@ -76,6 +77,8 @@ pub struct RecipientResult {
     pub fate: RcptStatus,
     /// The subject of the primary's answer, unless it accepted.
     pub about: Option<Subject>,
+    /// The answer came for the content, and not for the sender or the recipient.
+    pub is_for_content: bool,
     /// The primary's answer, or what happened instead. At most [`RECORDED_BYTES_MAX`](super::RECORDED_BYTES_MAX)
     /// bytes, without control characters.
     pub reply: String,
@@ -122,6 +125,7 @@ enum RecipientState {
 struct Settled {
     fate: RcptStatus,
     about: Option<Subject>,
+    is_for_content: bool,
     reply: String,
 }
 
@@ -137,6 +141,7 @@ impl Settled {
         Self {
             fate,
             about: (fate != RcptStatus::Delivered).then_some(about),
+            is_for_content: context.stage == Stage::Content,
             reply: reply.recorded(),
         }
     }
@@ -145,6 +150,7 @@ impl Settled {
         Self {
             fate,
             about: None,
+            is_for_content: false,
             reply: recordable(why),
         }
     }
@@ -163,6 +169,7 @@ impl Transaction {
                     RecipientState::Settled(Settled {
                         fate: RcptStatus::Deferred,
                         about: Some(Subject::Recipients),
+                        is_for_content: false,
                         reply: "not tried yet: the primary takes fewer recipients at a time"
                             .to_owned(),
                     })
@@ -288,11 +295,17 @@ impl Transaction {
             .iter()
             .zip(self.recipient_states)
             .map(|(recipient, state)| {
-                let Settled { fate, about, reply } = match state {
+                let Settled {
+                    fate,
+                    about,
+                    is_for_content,
+                    reply,
+                } = match state {
                     RecipientState::Settled(settled) => settled,
                     RecipientState::Accepted(reply) if self.mail.only_ask => Settled {
                         fate: RcptStatus::Known,
                         about: None,
+                        is_for_content: false,
                         reply,
                     },
                     RecipientState::Asked | RecipientState::Accepted(_) => {
@@ -303,6 +316,7 @@ impl Transaction {
                     recipient: *recipient,
                     fate,
                     about,
+                    is_for_content,
                     reply,
                 }
             })

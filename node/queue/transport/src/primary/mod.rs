@@ -8,6 +8,7 @@
 //! by XCLIENT or PROXY. `relay.rs` is the smarthost for external domains. `other_nodes.rs` asks peers to try a server,
 //! `mta_sts/` fetches policies, and `reversed.rs` has the connections of ATRN.
 //! `callout.rs` asks about a recipient, and `outbound.rs` tries whether connections get out at all.
+//! `real_mail/` decides which of a primary's refusals and deferrals are worth an alarm.
 
 pub mod callout;
 pub mod dial;
@@ -21,6 +22,7 @@ pub mod original_client;
 pub mod other_nodes;
 pub mod outbound;
 pub mod own_nodes;
+pub mod real_mail;
 pub mod relay;
 pub mod reversed;
 pub mod server;

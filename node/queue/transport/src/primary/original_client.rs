@@ -167,6 +167,7 @@ mod tests {
                     fate: RcptStatus::Deferred,
                     about,
                     reply: reply.to_owned(),
+                    is_for_content: false,
                 }],
                 in_doubt: false,
                 connection_failed: true,

@@ -129,6 +129,7 @@ impl World {
             recipient,
             verdict,
             reply: reply.to_owned(),
+            is_by_filter: false,
         }];
         self.apply(Command::Settle {
             domain,
@@ -144,6 +145,7 @@ impl World {
         self.apply(Command::Review {
             domain: domain("example.org"),
             seqs: messages.iter().map(|id| self.seq(*id)).collect(),
+            routine: Vec::new(),
         });
     }
 

@@ -73,7 +73,7 @@ pub(crate) fn subject(event: &Event) -> String {
         EventKind::BacklogDelivered if event.undelivered + event.queued == 0 => {
             format!("The queued mail of {name} is delivered")
         }
-        EventKind::BacklogDelivered => format!("Not all queued mail of {name} was delivered"),
+        EventKind::BacklogDelivered => format!("Report on the outage of {name}"),
         EventKind::QuotaHigh => format!("The quota of {name} is {}% full", event.percent),
         EventKind::QuotaFull => format!("The quota of {name} is full: no new mail is accepted"),
         EventKind::MailExpiring => format!("Mail for {name} is about to expire"),
@@ -82,7 +82,7 @@ pub(crate) fn subject(event: &Event) -> String {
             count(event.undelivered, "message")
         ),
         EventKind::ServerRefuses if event.refused > 0 => {
-            format!("The mail server of {name} refuses mail that does not look like spam")
+            format!("The mail server of {name} refuses most of its mail")
         }
         EventKind::ServerRefuses => format!("The mail server of {name} refuses the backup servers"),
         EventKind::DeliveryStalled => format!("Queued mail of {name} is not being delivered"),
@@ -156,20 +156,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
             "The mail server of {name} failed at {from}, and has been up since {to}. {} not delivered yet.",
             count_is(event.queued, "message")
         ),
-        EventKind::BacklogDelivered => {
-            let rest = [
-                (event.queued, "refused, on hold or deleted"),
-                (event.undelivered, "expired, bounced or discarded"),
-            ];
-            let rest = rest.into_iter().filter(|(number, _)| *number > 0);
-            let rest: String = rest
-                .map(|(number, how)| format!(" {}: {how}.", count(number, "message")))
-                .collect();
-            format!(
-                "The server has accepted {} from the outage of {from}.{rest}",
-                count(event.delivered, "message")
-            )
-        }
+        EventKind::BacklogDelivered => return outage_report(event),
         EventKind::QuotaHigh => {
             format!("{queued} When the quota is full, new mail is rejected.")
         }
@@ -192,11 +179,21 @@ fn paragraphs(event: &Event) -> Vec<String> {
                 causes.join(", ")
             )
         }
-        EventKind::ServerRefuses if event.refused > 0 => format!(
-            "The server has refused {}. It may have lost its mailboxes, or its filter may be broken. The mail \
-             is kept, and tried again until it expires. The portal lists it with the server's answers.",
-            count(event.refused, "message")
-        ),
+        EventKind::ServerRefuses if event.refused > 0 => {
+            let senders = match event.refused_senders {
+                0 => String::new(),
+                refused => format!(
+                    " Among senders that SPF or DKIM has proven, it has refused mail of {}, and accepted mail of {}.",
+                    count(refused, "domain"),
+                    grouped(event.accepted_senders)
+                ),
+            };
+            format!(
+                "The server has refused {}.{senders} It may have lost its mailboxes, or its filter may be broken. The \
+                 mail is kept, and tried again until it expires. The portal lists it with the server's replies.",
+                count(event.refused, "message")
+            )
+        }
         EventKind::ServerRefuses | EventKind::DeliveryStalled => {
             format!("No queued mail has arrived since {from}. {queued}")
         }
@@ -283,11 +280,58 @@ fn paragraphs(event: &Event) -> Vec<String> {
     [Some(first), reason, fix].into_iter().flatten().collect()
 }
 
+/// The facts about an outage's mail. Whether a refusal is right is for the reader to say.
+fn outage_report(event: &Event) -> Vec<String> {
+    let rest = [
+        (
+            event.refused,
+            "still refused by the server, and kept for now",
+        ),
+        (
+            event.queued.saturating_sub(event.refused),
+            "deferred by the server, on hold or deleted",
+        ),
+        (event.undelivered, "expired, bounced or discarded"),
+    ];
+    let rest = rest.into_iter().filter(|(number, _)| *number > 0);
+    let rest: String = rest
+        .map(|(number, how)| format!(" {}: {how}.", count(number, "message")))
+        .collect();
+    let mut paragraphs = vec![format!(
+        "The server has accepted {} from the outage of {}.{rest}",
+        count(event.delivered, "message"),
+        Timestamp(event.since_ms).minute()
+    )];
+    if !event.unknown.is_empty() {
+        let named = event.unknown.iter();
+        let named = named.map(|it| format!("{} ({})", plain(&it.name), grouped(it.messages)));
+        let more = event
+            .unknown_mailboxes
+            .saturating_sub(event.unknown.len() as u64);
+        let more = (more > 0).then(|| format!("and {} more", grouped(more)));
+        paragraphs.push(format!(
+            "The server called these mailboxes unknown (with the number of messages): {}.",
+            Vec::from_iter(named.chain(more)).join(", ")
+        ));
+    }
+    if event.refused > 0 {
+        paragraphs.push(
+            "Spam and mistyped addresses need no action. If the server should accept some of this mail, fix the server, \
+             and then retry the mail in the portal."
+                .to_owned(),
+        );
+    }
+    paragraphs
+}
+
 fn path(event: &Event) -> String {
     let page = match event.kind() {
         _ if event.domain.is_empty() => return "/".to_owned(),
         // The advice in this event is about the inboxes.
         EventKind::ServerDown if !event.fix.is_empty() => "/inboxes",
+        EventKind::BacklogDelivered | EventKind::ServerRefuses if event.refused > 0 => {
+            "/mail?state=refused"
+        }
         EventKind::ServerBack | EventKind::BacklogDelivered => "/outages",
         EventKind::Unprotected | EventKind::Protected => "/dns",
         EventKind::SourceFailed => "/recipients",

@@ -300,15 +300,24 @@ fn data(event: &Event, text: &Text) -> Value {
     let [queued, undelivered] = [("queued", event.queued), ("undelivered", event.undelivered)]
         .map(|(name, n)| (name, json!(n)));
     let reason = ("reason", json!(event.reason));
+    let refused = ("refused", json!(event.refused));
     let own = match event.kind() {
-        EventKind::ServerDown | EventKind::ServerBack | EventKind::BacklogDelivered => vec![
-            ("outage", json!(event.outage.to_string())),
-            ("until", time(event.until_ms)),
-            ("delivered", json!(event.delivered)),
-            queued,
-            undelivered,
-            reason,
-        ],
+        kind @ (EventKind::ServerDown | EventKind::ServerBack | EventKind::BacklogDelivered) => {
+            let mut fields = vec![
+                ("outage", json!(event.outage.to_string())),
+                ("until", time(event.until_ms)),
+                ("delivered", json!(event.delivered)),
+                queued,
+                undelivered,
+                reason,
+            ];
+            if kind == EventKind::BacklogDelivered {
+                let unknown = event.unknown.iter();
+                let unknown = unknown.map(|it| json!({"name": it.name, "messages": it.messages}));
+                fields.extend([refused, ("unknown_mailboxes", unknown.collect())]);
+            }
+            fields
+        }
         EventKind::QuotaHigh | EventKind::QuotaFull => {
             vec![("percent", json!(event.percent)), queued]
         }
@@ -317,7 +326,14 @@ fn data(event: &Event, text: &Text) -> Value {
             ("first_expires", time(event.until_ms)),
         ],
         EventKind::MailUndelivered => vec![undelivered, ("expired", json!(event.expired))],
-        EventKind::ServerRefuses | EventKind::DeliveryStalled => vec![queued, reason],
+        EventKind::ServerRefuses => vec![
+            queued,
+            reason,
+            refused,
+            ("refused_senders", json!(event.refused_senders)),
+            ("accepted_senders", json!(event.accepted_senders)),
+        ],
+        EventKind::DeliveryStalled => vec![queued, reason],
         EventKind::Unprotected
         | EventKind::SourceFailed
         | EventKind::FeedFailed

@@ -10,6 +10,7 @@ mod changes;
 #[cfg(test)]
 mod month;
 mod news;
+mod outage_events;
 mod survey;
 pub mod zones;
 
@@ -131,7 +132,7 @@ async fn propose_due(cluster: &Cluster, due: Vec<Command>) {
             .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
             .await
         {
-            return tracing::debug!(%error, "a pause, a stall or a change of a primary was not recorded");
+            return tracing::debug!(%error, "a pause, a stall, a change of a primary or mail to keep was not recorded");
         }
     }
 }

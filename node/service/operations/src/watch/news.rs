@@ -9,10 +9,10 @@ use std::time::Duration;
 use holdfast_cluster::random_id;
 use holdfast_ledger::customers::inbox::Reading;
 use holdfast_ledger::customers::notice::{Announced, Announcement, Event, EventKind};
-use holdfast_ledger::{Command, KvError, KvRead, Outage, REPEAT_FACTOR, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, REPEAT_FACTOR, level, query};
 use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
 
-use super::{Change, changes};
+use super::{Change, changes, outage_events};
 use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem, stall};
 
 const GIVE_INBOXES: &str =
@@ -51,7 +51,7 @@ pub(super) struct News {
     before: Differences,
     differences: Differences,
     found: Vec<Announcement>,
-    /// Pauses, changes of a primary, and stalls whose time has come.
+    /// Pauses, changes of a primary and stalls whose time has come, and refused mail to keep.
     pub(super) due: Vec<Command>,
 }
 
@@ -72,6 +72,7 @@ impl News {
         self.due
             .extend(crate::self_service::due(view, domain, state, now)?);
         self.due.extend(stall_to_record(view, domain, state, now)?);
+        self.due.extend(state.keep_commands.iter().cloned());
         let known = query::announced(view, domain)?;
         let mut new = Announcement {
             domain: domain.clone(),
@@ -81,10 +82,9 @@ impl News {
         };
         // A domain at version 0 has never had an outage, so its outages need not be read.
         if known.version > 0 {
-            let first = query::queued(view, domain, None, 1)?.pop();
             for outage in query::outages(view, domain)? {
-                let is_queued = first.as_ref().is_some_and(|row| row.seq <= outage.last_seq);
-                new.events.extend(of_outage(&outage, is_queued, now));
+                new.events
+                    .extend(outage_events::due(view, domain, &outage, now)?);
             }
             let is_down = |it: &&mut Event| it.kind() == EventKind::ServerDown && it.until_ms == 0;
             if let Some(down) = new.events.iter_mut().find(is_down)
@@ -239,6 +239,11 @@ fn of_problem(
         Kind::Refused { .. } => {
             let refused = query::refused(view, domain, REFUSED_COUNTED_MAX)?;
             event.refused = refused.len().max(1) as u64;
+            if let Some(share) = &state.refused_share {
+                event.refused = event.refused.max(share.refused as u64);
+                event.refused_senders = share.refused as u64;
+                event.accepted_senders = share.accepted as u64;
+            }
         }
         _ => event.percent = 100,
     }
@@ -272,34 +277,6 @@ fn stall_to_record(
         since_ms: since.0,
         reply: reply.clone(),
     }))
-}
-
-/// The events of an outage that are due and not yet announced. `is_queued`: some mail of the outage is still queued.
-fn of_outage(outage: &Outage, is_queued: bool, now: Timestamp) -> Vec<Event> {
-    let steps = [
-        (EventKind::ServerDown, outage.is_long(now)),
-        (EventKind::ServerBack, outage.is_over(now)),
-        (
-            EventKind::BacklogDelivered,
-            outage.messages() > 0 && !is_queued,
-        ),
-    ];
-    let owed = steps
-        .into_iter()
-        .skip(usize::from(mutant("only-the-end-is-told")))
-        .filter(|(kind, _)| *kind > outage.announced);
-    let event = |(kind, _): (EventKind, bool)| Event {
-        kind: kind.into(),
-        since_ms: outage.since.0,
-        until_ms: outage.until.map_or(0, |until| until.0),
-        outage: outage.id.0,
-        queued: outage.waiting,
-        delivered: outage.delivered,
-        undelivered: outage.bounced + outage.dropped,
-        reason: outage.why.clone(),
-        ..Event::default()
-    };
-    owed.take_while(|(_, is_due)| *is_due).map(event).collect()
 }
 
 /// The event that sums up undelivered mail. Expired mail is announced soon. Refusals are ordinary, and wait for a day.

@@ -25,6 +25,8 @@ pub struct Survey {
     pub unchecked: u64,
     /// Orders whose DNS does not prove the owner yet.
     pub unproven: u64,
+    /// When the oldest queued message came, without the mail that working primaries refuse or defer as routine.
+    pub oldest_at_risk: Option<Timestamp>,
     /// All domains and orders, sorted by name.
     pub domains: Vec<Surveyed>,
     /// The plans that these domains are on.
@@ -107,6 +109,11 @@ impl Survey {
                 continue;
             }
             let state = states.for_domain(&domain)?;
+            survey.oldest_at_risk = survey
+                .oldest_at_risk
+                .into_iter()
+                .chain(state.oldest_at_risk)
+                .min();
             for problem in &state.problems {
                 match problem.kind {
                     Kind::Unprotected { was_protected, .. } => {

@@ -121,6 +121,7 @@ fn each_recipient_has_its_own_reply() {
         recipient,
         verdict,
         reply: reply.into(),
+        is_by_filter: false,
     });
     state.enter(Command::Settle {
         domain: domain(NAME),

@@ -188,6 +188,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         25 | 26 => Command::Review {
             domain: domain(choices),
             seqs: (0..choices.below(4)).map(|_| seq(choices, log)).collect(),
+            routine: (0..choices.below(2)).map(|_| seq(choices, log)).collect(),
         },
         27 => Command::SetPolicy {
             domain: domain(choices),
@@ -581,5 +582,6 @@ fn outcome(choices: &mut Choices<'_>, now: u64) -> AttemptResult {
             _ => AttemptStatus::Delivered,
         },
         reply: "said".into(),
+        is_by_filter: choices.below(8) == 0,
     }
 }

@@ -70,6 +70,7 @@ pub(crate) async fn deliver(replica: &Replica, messages: &[MessageId]) {
             recipient: 0,
             verdict: AttemptStatus::Delivered,
             reply: "250 2.0.0 taken".into(),
+            is_by_filter: false,
         });
         let settle = Command::Settle {
             domain: domain.clone(),

@@ -41,6 +41,7 @@ impl Simulation {
             recipient: 0,
             verdict,
             reply: reply.into(),
+            is_by_filter: false,
         }];
         assert_eq!(
             self.enter(Command::Settle {

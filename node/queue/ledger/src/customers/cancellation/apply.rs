@@ -80,6 +80,7 @@ pub(crate) fn expire_held_mail(
         cause: Cause::Expired,
         reason: proto::DsnReason::Expired,
         notify_from: tx.now,
+        is_routine: false,
     };
     let mut books = Books::open(tx, domain)?;
     let mut messages = 0;

@@ -15,6 +15,8 @@ use crate::{Effect, Kv, KvError, Refusal, Reply, Tx, query, refuse, row, tables}
 pub(crate) struct Undelivered {
     pub(crate) messages: u64,
     pub(crate) expired: u64,
+    /// Those of unproven senders that a working server has turned down. They are no reason for a digest.
+    pub(crate) spam: u64,
     /// Messages in a long streak of refusals. Those that are kept for a retry do not count in `messages`.
     pub(crate) refused: u64,
 }
@@ -121,7 +123,7 @@ pub(crate) fn count(tx: &mut Tx<'_>, domain: &Domain, ended: Undelivered) -> Res
         return Ok(());
     }
     let mut known = query::announced(tx.kv, domain)?;
-    if ended.messages > 0 {
+    if ended.messages > ended.spam || ended.messages > 0 && known.undelivered > 0 {
         if known.undelivered == 0 {
             known.first_undelivered_ms = tx.now.0;
         }

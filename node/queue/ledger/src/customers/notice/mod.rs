@@ -14,7 +14,9 @@ use holdfast_proto::ledger as proto;
 
 use crate::{Undecodable, wire};
 
-pub use proto::{AnnouncedRow as Announced, Event, EventKind, SentNotice, Target, TargetKind};
+pub use proto::{
+    AnnouncedRow as Announced, Event, EventKind, SentNotice, Target, TargetKind, UnknownMailbox,
+};
 
 /// Targets of one domain, or of the operator.
 pub const TARGETS_MAX: usize = 10;

@@ -44,6 +44,8 @@ pub struct Ended {
     pub is_spam: bool,
     /// A person has seen the fate, so it raises no alert.
     pub is_dismissed: bool,
+    /// The mail has expired after a working server deferred it, and that raises no alert.
+    pub is_routine: bool,
 }
 
 /// Whether a finished message can be delivered again.
@@ -105,7 +107,7 @@ pub use proto::FinishedCountsRow as FinishedCounts;
 impl Ended {
     /// The mail expired without a notification, and no person has seen that yet.
     pub fn is_missed(&self) -> bool {
-        self.fate.is_missed() && !self.is_dismissed
+        self.fate.is_missed() && !self.is_dismissed && !self.is_routine
     }
 
     /// The mail expired and bounced, and no person has seen that yet.
@@ -117,7 +119,7 @@ impl Ended {
                 ..
             }
         );
-        is_expired && !self.is_dismissed
+        is_expired && !self.is_dismissed && !self.is_routine
     }
 
     /// Whether the recipient raises an alert, which a person can dismiss.
@@ -231,6 +233,7 @@ impl Ended {
             reply: self.reply.clone(),
             state: self.fate.state().to_wire(),
             spam: self.is_spam,
+            routine: self.is_routine,
             dismissed: self.is_dismissed && !is_redelivery,
             missed_again: !self.is_dismissed && is_redelivery,
             ..proto::Ended::default()
@@ -274,6 +277,7 @@ impl Ended {
             at: Timestamp(row.at_ms),
             reply: row.reply,
             is_spam: row.spam,
+            is_routine: row.routine,
             is_dismissed,
         })
     }

@@ -1,7 +1,7 @@
 //! How feature levels up to 8 judge refusals and rounds.
 //!
 //! A node needs this to replay an older log, and to agree with nodes of 0.4.0 until the upgrade is finalized. So its
-//! behaviour must not change. Today's rules are in `mail/probation/` and `mail/round/`.
+//! behaviour must not change. Level 9 is in `mail/level9/`, and today's rules are in `mail/probation/` and `mail/round/`.
 
 mod refusals;
 mod rounds;

@@ -15,6 +15,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::mail::exit::EndReason;
 use crate::mail::finished;
+use crate::mail::level9::acceptance_history::{AcceptanceHistory, REFUSED_IN_A_ROW, Refused};
 use crate::mail::outcome::judge::RoundAgreement;
 use crate::mail::probation::health;
 use crate::mail::queue::books::Books;
@@ -22,8 +23,8 @@ use crate::mail::queue::message_rows::{MessageRows, answer};
 use crate::row::unreadable;
 use crate::wire::field::Field;
 use crate::{
-    AcceptanceHistory, AttemptResult, AttemptStatus, Cause, Kv, KvError, PROOF_KEPT, PrimaryHealth,
-    Probation, REFUSED_IN_A_ROW, Refused, Silence, level, query, tables, wire,
+    AttemptResult, AttemptStatus, Cause, Kv, KvError, PROOF_KEPT, PrimaryHealth, Probation,
+    Silence, level, query, tables, wire,
 };
 
 /// How long the content of mail in a long streak of refusals is kept at least. The customer may be told only after a
@@ -50,7 +51,9 @@ impl RefusalJudge {
         books: &Books<'_>,
         outcomes: &[AttemptResult],
     ) -> Result<Self, KvError> {
-        let (mut health, mut history) = query::health_and_history(kv, books.domain)?;
+        let row = health::read(kv, books.domain)?;
+        let mut health = PrimaryHealth::from(&row);
+        let mut history = AcceptanceHistory::from_field(row.habits);
         let is_external = query::is_external(kv, books.domain)?;
         let has_history = books.level >= level::ACCEPTANCE_HISTORY && !is_external;
         // The end of a pause changes the domain's own row, but not those of its hosts.
@@ -69,7 +72,6 @@ impl RefusalJudge {
             health.add_accepted(books.now, taken);
             history.end_streak();
         }
-        health.refuses_all = history.refuses_all();
         // Refusals by an external server are final, because the problem is not a restored server, and the sender
         // should be told.
         let probation = if is_external {
@@ -111,7 +113,6 @@ impl RefusalJudge {
             };
             if outcome.verdict.is_delivered() {
                 self.history.accepted(from, proof, &to.address, now);
-                self.health.refuses_all = self.history.refuses_all();
                 if has_lasting_doubt {
                     self.history.accepted_message(envelope.id, now);
                 }
@@ -132,7 +133,6 @@ impl RefusalJudge {
         if has_lasting_doubt {
             self.history.await_mail_like(from, proof, &refusals, now);
         }
-        self.health.refuses_all = self.history.refuses_all();
         if !self.is_long_streak() {
             self.history.0.first_refused.push(envelope.id.to_wire());
             return Ok(());
@@ -157,7 +157,7 @@ impl RefusalJudge {
             refused: self.health.refused.saturating_add(1),
             ..self.health
         };
-        counts(self.probation, &health, answer, books.now)
+        counts(self.probation, &health, &self.history, answer, books.now)
     }
 
     /// Ends a refused recipient, or keeps it for another attempt.
@@ -173,7 +173,7 @@ impl RefusalJudge {
         let cause = Cause::Refused;
         let silence =
             Silence::for_recipient(&rows.envelope, now.recipient, cause, false, books.level);
-        let counts = counts(self.probation, &self.health, &now, at);
+        let counts = counts(self.probation, &self.health, &self.history, &now, at);
         let retry_at = match agreement {
             // Below level 6 no finished mail is kept. So mail whose sender is not notified stays until it expires.
             RoundAgreement::NeedsNoRound
@@ -189,6 +189,7 @@ impl RefusalJudge {
                     cause,
                     reason: proto::DsnReason::Refused,
                     notify_from: at,
+                    is_routine: false,
                 };
                 return rows.end(now, how);
             }
@@ -202,7 +203,11 @@ impl RefusalJudge {
     }
 
     pub(super) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-        health::store(kv, domain, self.health, self.history)
+        let row = proto::HealthRow {
+            habits: self.history.into_field(),
+            ..self.health.to_row()
+        };
+        health::store(kv, domain, &row)
     }
 }
 
@@ -213,6 +218,7 @@ fn was_refused_since(answer: &proto::Answer, restarted: Timestamp) -> bool {
 fn counts(
     probation: Probation,
     health: &PrimaryHealth,
+    history: &AcceptanceHistory,
     answer: &proto::Answer,
     now: Timestamp,
 ) -> bool {
@@ -225,7 +231,7 @@ fn counts(
     span.is_zero()
         || takes_mail
             && health.taken >= health.refused
-            && !health.refuses_all
+            && !history.refuses_all()
             && (now.since(health.since) >= span || is_confirmed)
 }
 

@@ -15,12 +15,11 @@ use super::judge::{self, AttemptJudge, AttemptJudges, RetryDecision, RoundAgreem
 use crate::customers::usage::apply::Movement;
 use crate::mail::exit::EndReason;
 use crate::mail::notification::{pending_dsn, report};
-use crate::mail::probation::refusals::RefusalJudge;
+use crate::mail::probation::answer_log::AnswerLog;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer, set_answer, shortened};
 use crate::mail::round::Round;
-use crate::mail::round::apply::RoundJudge;
-use crate::mail::{exit, fate, lease, level8, message, outage};
+use crate::mail::{exit, fate, lease, level8, level9, message, outage};
 use crate::{
     AttemptResult, AttemptStatus, Ended, Fate, KvError, Refusal, Reply, Tx, level, query, refuse,
 };
@@ -47,11 +46,20 @@ pub(crate) fn record(
             outage::stall::end_by_delivery(tx, domain)?;
         }
         let is_recorded_down = running.is_some_and(|how| how != Unreached::Stalled);
-        let judge = AttemptJudges {
-            refusals: RefusalJudge::open(tx.kv, &books, outcomes, is_recorded_down)?,
-            rounds: RoundJudge::open(tx.kv, &books, node, outcomes)?,
-        };
-        settle_all(tx, books, node, outcomes, judge)?;
+        if books.level < level::ANSWER_LOG {
+            let judge = AttemptJudges::<level9::Doubts>::open(
+                tx.kv,
+                &books,
+                node,
+                outcomes,
+                is_recorded_down,
+            )?;
+            settle_all(tx, books, node, outcomes, judge)?;
+        } else {
+            let judge =
+                AttemptJudges::<AnswerLog>::open(tx.kv, &books, node, outcomes, is_recorded_down)?;
+            settle_all(tx, books, node, outcomes, judge)?;
+        }
     }
     Ok(Reply::Done)
 }
@@ -96,12 +104,13 @@ fn settle(
     let decision = judge.attempt(tx.kv, books, &mut rows, outcomes)?;
     for outcome in outcomes {
         let recipient = outcome.recipient;
+        let before = answer(&rows.queued, recipient);
         let now = proto::Answer {
             reply: shortened(&outcome.reply),
             at_ms: books.now.0,
-            spam: outcome.verdict == AttemptStatus::RefusedAsSpam,
+            spam: is_spam(outcome, &before, books.level),
             awaits_round: false,
-            ..answer(&rows.queued, recipient)
+            ..before
         };
         if !rows.queued.recipients.contains(&recipient) {
             if outcome.verdict.is_delivered() {
@@ -193,6 +202,14 @@ fn settle(
         Movement::Delivered
     };
     rows.put(tx, books, movement)
+}
+
+/// Whether the recipient counts as refused by a filter. A later deferral does not change that.
+fn is_spam(outcome: &AttemptResult, before: &proto::Answer, level: u32) -> bool {
+    let is_final = outcome.verdict.is_refused() || outcome.verdict.is_delivered();
+    outcome.verdict == AttemptStatus::RefusedAsSpam
+        || outcome.is_by_filter
+        || before.spam && !is_final && level >= level::ANSWER_LOG
 }
 
 /// Sets the earliest time of the next attempt.

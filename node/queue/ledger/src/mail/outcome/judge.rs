@@ -1,9 +1,9 @@
 //! What Settle asks about each attempt: whether other nodes try next, and whether a refusal ends the mail.
 
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::mail::probation::refusals::RefusalJudge;
+use crate::mail::probation::refusals::{AnswerMemory, RefusalJudge};
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::MessageRows;
 use crate::mail::round::apply::RoundJudge;
@@ -76,12 +76,27 @@ pub(crate) struct RefusedRecipient {
     pub(crate) agreement: RoundAgreement,
 }
 
-pub(crate) struct AttemptJudges {
-    pub(crate) refusals: RefusalJudge,
-    pub(crate) rounds: RoundJudge,
+pub(crate) struct AttemptJudges<M> {
+    refusals: RefusalJudge<M>,
+    rounds: RoundJudge,
 }
 
-impl AttemptJudge for AttemptJudges {
+impl<M: AnswerMemory> AttemptJudges<M> {
+    pub(crate) fn open(
+        kv: &dyn Kv,
+        books: &Books<'_>,
+        node: NodeId,
+        outcomes: &[AttemptResult],
+        is_recorded_down: bool,
+    ) -> Result<Self, KvError> {
+        Ok(Self {
+            refusals: RefusalJudge::open(kv, books, outcomes, is_recorded_down)?,
+            rounds: RoundJudge::open(kv, books, node, outcomes)?,
+        })
+    }
+}
+
+impl<M: AnswerMemory> AttemptJudge for AttemptJudges<M> {
     fn attempt(
         &mut self,
         _: &mut dyn Kv,

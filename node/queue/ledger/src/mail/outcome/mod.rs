@@ -18,6 +18,8 @@ pub struct AttemptResult {
     pub verdict: AttemptStatus,
     /// The primary's answer; cut at [`crate::REPLY_TEXT_BYTES_MAX`].
     pub reply: String,
+    /// The reply is a filter's `5.7.x` after the content. A sender that is not proven gets no bounce for it.
+    pub is_by_filter: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,6 +127,7 @@ impl AttemptResult {
             reply: self.reply.clone(),
             relayed: self.verdict == AttemptStatus::Relayed,
             spam: self.verdict == AttemptStatus::RefusedAsSpam,
+            by_filter: self.is_by_filter,
             of_recipient: self.verdict == AttemptStatus::RefusedRecipient,
         }
     }
@@ -152,6 +155,7 @@ impl AttemptResult {
                 }
             },
             reply: outcome.reply,
+            is_by_filter: outcome.by_filter,
         })
     }
 }

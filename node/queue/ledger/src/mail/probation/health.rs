@@ -3,35 +3,25 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::{AcceptanceHistory, Kv, KvError, PrimaryHealth, Tx, level, query, row, tables};
+use super::answer_log::AnswerLog;
+use crate::mail::level9;
+use crate::{Kv, KvError, KvRead, PrimaryHealth, Reply, Tx, level, query, row, tables};
 
-fn put(kv: &mut dyn Kv, domain: &Domain, health: PrimaryHealth, history: AcceptanceHistory) {
-    let row = proto::HealthRow {
-        since_ms: health.since.0,
-        last_ms: health.last.0,
-        taken: health.taken,
-        refused: health.refused,
-        restarted_ms: health.restarted.0,
-        habits: (history != AcceptanceHistory::default()).then_some(history.0),
-    };
-    row::put(kv, &tables::health(domain), &row);
+pub(crate) fn read(kv: &dyn KvRead, domain: &Domain) -> Result<proto::HealthRow, KvError> {
+    Ok(row::get(kv, &tables::health(domain))?.unwrap_or_default())
 }
 
-/// Writes what a Settle has learned, if that is new.
+/// Writes the row, if it has changed.
 pub(crate) fn store(
     kv: &mut dyn Kv,
     domain: &Domain,
-    health: PrimaryHealth,
-    history: AcceptanceHistory,
+    new: &proto::HealthRow,
 ) -> Result<(), KvError> {
     // For a domain without a record, the data is deleted with its last message.
     if !query::has_record_or_mail(kv, domain)? {
         kv.delete(&tables::health(domain));
-        return Ok(());
-    }
-    let stored = query::health_and_history(kv, domain)?;
-    if health != stored.0 || history != stored.1 {
-        put(kv, domain, health, history);
+    } else if *new != read(kv, domain)? {
+        row::put(kv, &tables::health(domain), new);
     }
     Ok(())
 }
@@ -42,28 +32,64 @@ pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) {
     kv.delete(&tables::rounds(domain));
 }
 
-/// Restarts the probation. The server may have been replaced or have lost its users, so its earlier answers prove
-/// nothing.
+/// Restarts the probation after a pause or for another server. The queued mail is a backlog now.
 pub(crate) fn restart(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    restart_for_outage(tx, domain)?;
+    if query::level(tx.kv)? >= level::ANSWER_LOG {
+        let now = tx.now;
+        change_log(tx, domain, |log| log.server_has_changed(now))?;
+    }
+    Ok(())
+}
+
+/// The server may come back without its users, so the mail that it has accepted proves nothing any more.
+pub(crate) fn restart_for_outage(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     if query::level(tx.kv)? < level::ACCEPTANCE_HISTORY {
         tx.kv.delete(&tables::health(domain));
         return Ok(());
     }
     tx.kv.delete(&tables::rounds(domain));
-    let (_, mut history) = query::health_and_history(tx.kv, domain)?;
-    history.end_streak();
-    put(tx.kv, domain, restarted_at(tx.now), history);
+    let old = read(tx.kv, domain)?;
+    let new = proto::HealthRow {
+        habits: level9::without_streak(old.habits),
+        answers: old.answers,
+        ..restarted_at(tx.now).to_row()
+    };
+    row::put(tx.kv, &tables::health(domain), &new);
     Ok(())
 }
 
 /// An outage has ended. Restarts the probation, but keeps the counts of mail accepted since the recovery.
 pub(crate) fn came_back(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     if query::level(tx.kv)? >= level::ACCEPTANCE_HISTORY {
-        let (mut health, history) = query::health_and_history(tx.kv, domain)?;
-        health.restarted = tx.now;
-        put(tx.kv, domain, health, history);
+        let mut health = read(tx.kv, domain)?;
+        health.restarted_ms = tx.now.0;
+        row::put(tx.kv, &tables::health(domain), &health);
     }
     Ok(())
+}
+
+pub(crate) fn keep_refused_mail(
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    since: Timestamp,
+    until: Timestamp,
+) -> Result<Reply, KvError> {
+    change_log(tx, domain, |log| log.keep(since, until))?;
+    Ok(Reply::Done)
+}
+
+fn change_log(
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    change: impl FnOnce(&mut AnswerLog),
+) -> Result<(), KvError> {
+    let old = read(tx.kv, domain)?;
+    let mut new = PrimaryHealth::from(&old).to_row();
+    let mut log = AnswerLog::from_row(old, tx.now);
+    change(&mut log);
+    new.answers = log.into_field();
+    store(tx.kv, domain, &new)
 }
 
 pub(crate) fn restarted_at(restarted: Timestamp) -> PrimaryHealth {

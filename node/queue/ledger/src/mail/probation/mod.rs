@@ -6,7 +6,7 @@
 //!
 //! - It ends at a refusal after seven *probations*, which is 70 minutes by default.
 //! - Mail of an outage ends only at a refusal a day after the server's return.
-//! - No mail ends while the server is in [`Doubt`]. Then it is tried until it expires.
+//! - Mail is tried until it expires if the server has accepted nothing of its backlog, or after `KeepRefusedMail`.
 //!
 //! With a probation of zero every refusal counts, and with an endless one none does.
 //!
@@ -14,10 +14,10 @@
 //! |---|---|
 //! | `rule.rs` | the rule for queued mail, with its table of cases |
 //! | `refusals.rs` | its use in Settle, and the notice for a sender who mistyped |
-//! | `acceptance_history.rs` | when a doubt begins and ends |
+//! | `answer_log.rs` | the facts by which the nodes judge a server, and the mail that is tried until it expires |
 //! | this file | refusals in address verification, and in sessions that are passed through |
 
-pub(crate) mod acceptance_history;
+pub(crate) mod answer_log;
 pub(crate) mod health;
 pub(crate) mod queries;
 pub(crate) mod refusals;
@@ -25,7 +25,8 @@ pub(crate) mod rule;
 
 use std::time::Duration;
 
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Address, Timestamp};
+use holdfast_proto::ledger as proto;
 
 use crate::mail::domain::policy::PROBATION_DEFAULT;
 use crate::query::Reach;
@@ -47,11 +48,32 @@ pub struct PrimaryHealth {
     pub refused: u64,
     /// When the probation last restarted: at an outage, a pause, or a change of the server. Zero if it never has.
     pub restarted: Timestamp,
-    /// See [`crate::AcceptanceHistory::refuses_all`].
-    pub refuses_all: bool,
+}
+
+impl From<&proto::HealthRow> for PrimaryHealth {
+    fn from(row: &proto::HealthRow) -> Self {
+        Self {
+            since: Timestamp(row.since_ms),
+            last: Timestamp(row.last_ms),
+            taken: row.taken,
+            refused: row.refused,
+            restarted: Timestamp(row.restarted_ms),
+        }
+    }
 }
 
 impl PrimaryHealth {
+    pub(crate) fn to_row(self) -> proto::HealthRow {
+        proto::HealthRow {
+            since_ms: self.since.0,
+            last_ms: self.last.0,
+            taken: self.taken,
+            refused: self.refused,
+            restarted_ms: self.restarted.0,
+            ..proto::HealthRow::default()
+        }
+    }
+
     /// Records accepted recipients.
     pub(crate) fn add_accepted(&mut self, now: Timestamp, recipients: u64) {
         if self.taken == 0 || now.since(self.last) > PROOF_KEPT {
@@ -66,22 +88,16 @@ impl PrimaryHealth {
     }
 }
 
-/// Why a primary's refusals are not believed. The most severe reason is last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Doubt {
-    /// It has accepted none of an outage's mail, but that may all be spam.
-    Backlog,
-    /// The same, with familiar mail or that of a proven sender among it.
-    RealBacklog,
-    /// It refuses everything, also mail like that which it used to accept.
-    FamiliarMail,
+/// Servers exempt postmaster from their lists and filters (RFC 5321 section 4.5.1), so its mail proves nothing.
+pub(crate) fn is_postmaster(to: &Address) -> bool {
+    to.local().eq_ignore_ascii_case("postmaster")
 }
 
-impl Doubt {
-    /// Whether people are told.
-    pub fn is_alarm(self) -> bool {
-        self != Self::Backlog
-    }
+/// FNV-1a of a name in lower case. Rows store it.
+pub(crate) fn name_hash(name: &str) -> u32 {
+    name.bytes().fold(0x811c_9dc5, |hash, byte| {
+        (hash ^ u32::from(byte.to_ascii_lowercase())).wrapping_mul(0x0100_0193)
+    })
 }
 
 /// Whether the refusal of a recipient in address verification counts. Otherwise mail for a recipient that the primary
@@ -109,7 +125,6 @@ pub fn verification_counts(
         Probation::For(span) => {
             let takes_mail = health.taken > 0
                 && health.taken >= health.refused
-                && !health.refuses_all
                 && now.since(health.since) >= span;
             back_for >= span && (!is_known || takes_mail || back_for >= PROOF_KEPT)
         }

@@ -1,8 +1,8 @@
-//! Applies `rule.rs` to the refusals of one Settle, and notes what the primary accepts and refuses.
+//! Applies `rule.rs` to the refusals of one Settle.
 
 use std::time::Duration;
 
-use holdfast_mail::{Domain, Timestamp, mutant};
+use holdfast_mail::{Domain, Envelope, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::health;
@@ -14,48 +14,91 @@ use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer, set_answer};
 use crate::mail::round::TURN_TIME;
 use crate::{
-    AcceptanceHistory, AttemptResult, AttemptStatus, Cause, Kv, KvError, PrimaryHealth, Probation,
-    Refused, Tx, query,
+    AttemptResult, AttemptStatus, Cause, Kv, KvError, PrimaryHealth, Probation, Tx, query,
 };
 
 /// A proven sender is told that a recipient is refused, if that has lasted so long and the mail is still kept.
 const NOTICE_AFTER: Duration = Duration::from_secs(3600);
 
-pub(crate) struct RefusalJudge {
-    now: Timestamp,
-    probation: Probation,
-    health: PrimaryHealth,
-    history: AcceptanceHistory,
-    is_external: bool,
-    /// The primary answers, but the end of its outage is not recorded yet.
-    is_recorded_down: bool,
-    /// This Settle also reports a delivery, so its refusals are not part of a streak.
-    has_delivery: bool,
+/// What a feature level remembers of a primary's answers, and which refusals it therefore distrusts.
+pub(crate) trait AnswerMemory {
+    /// `has_restarted`: the probation has just restarted. `has_delivery`: this Settle also reports a delivery.
+    fn open(
+        row: proto::HealthRow,
+        books: &Books<'_>,
+        has_restarted: bool,
+        has_delivery: bool,
+    ) -> Self;
+
+    /// Notes the answers about the queued recipients of one message, before its refusals are judged.
+    fn answered(&mut self, at: &Moment, rows: &mut MessageRows<'_>, outcomes: &[&AttemptResult]);
+
+    /// Notes a refusal after its round.
+    fn refused(
+        &mut self,
+        at: &Moment,
+        envelope: &Envelope,
+        refusal: &RefusedRecipient,
+        is_kept: bool,
+    );
+
+    /// Whether this refused recipient is retried until it expires.
+    fn distrusts(&self, at: &Moment, envelope: &Envelope, answer: &proto::Answer) -> bool;
+
+    fn write(self, row: &mut proto::HealthRow);
 }
 
-impl RefusalJudge {
+/// The time and the circumstances of a Settle.
+pub(crate) struct Moment {
+    pub(crate) now: Timestamp,
+    /// When the primary last came back.
+    pub(crate) returned_at: Timestamp,
+    pub(crate) last_accepted_at: Timestamp,
+    pub(crate) is_first_mx: bool,
+}
+
+pub(crate) struct RefusalJudge<M> {
+    at: Moment,
+    probation: Probation,
+    health: PrimaryHealth,
+    memory: M,
+    is_external: bool,
+}
+
+impl<M: AnswerMemory> RefusalJudge<M> {
+    /// `is_recorded_down`: the primary answers, but the end of its outage is not recorded yet.
     pub(crate) fn open(
         kv: &dyn Kv,
         books: &Books<'_>,
         outcomes: &[AttemptResult],
         is_recorded_down: bool,
     ) -> Result<Self, KvError> {
-        let (mut health, mut history) = query::health_and_history(kv, books.domain)?;
+        let row = health::read(kv, books.domain)?;
+        let mut health = PrimaryHealth::from(&row);
         // The end of a pause changes the domain's own row, but not those of its hosts.
         let resumed_at = books.policy.resumed_at;
-        if books.domain != &books.owner && health.since.max(health.restarted) < resumed_at {
+        let has_restarted =
+            books.domain != &books.owner && health.since.max(health.restarted) < resumed_at;
+        if has_restarted {
             health = health::restarted_at(resumed_at);
-            history.end_streak();
         }
         let taken = outcomes.iter().filter(|it| it.verdict.is_delivered());
         let taken = taken.count() as u64;
         if taken > 0 {
             health.add_accepted(books.now, taken);
-            history.end_streak();
         }
         let is_external = query::is_external(kv, books.domain)?;
         Ok(Self {
-            now: books.now,
+            at: Moment {
+                now: books.now,
+                returned_at: if is_recorded_down {
+                    books.now
+                } else {
+                    health.restarted
+                },
+                last_accepted_at: health.last,
+                is_first_mx: books.policy.first_mx,
+            },
             // An external server is not one that is being restored, and the sender should be told.
             probation: if is_external {
                 Probation::For(Duration::ZERO)
@@ -63,56 +106,20 @@ impl RefusalJudge {
                 books.policy.probation
             },
             health,
-            history,
+            memory: M::open(row, books, has_restarted, taken > 0),
             is_external,
-            is_recorded_down,
-            has_delivery: taken > 0,
         })
     }
 
     /// When the primary last came back.
     pub(crate) fn restarted(&self) -> Timestamp {
-        if self.is_recorded_down {
-            self.now
-        } else {
-            self.health.restarted
-        }
+        self.at.returned_at
     }
 
     /// Notes the answers about the queued recipients of one message, before its refusals are judged.
-    pub(crate) fn learn(&mut self, rows: &MessageRows<'_>, outcomes: &[&AttemptResult]) {
-        if self.is_external {
-            return;
-        }
-        let envelope = &rows.envelope;
-        let (from, proof) = (&envelope.reverse_path, envelope.proof());
-        let is_backlog = envelope.received_at <= self.restarted();
-        let mut refusals = Vec::new();
-        for outcome in outcomes {
-            let Some(to) = envelope.recipients.get(outcome.recipient as usize) else {
-                continue;
-            };
-            if outcome.verdict.is_delivered() {
-                self.history.accepted(from, proof, &to.address, self.now);
-                self.history.accepted_message(envelope.id, self.now);
-                if is_backlog {
-                    self.history.accepted_backlog(&to.address, self.now);
-                }
-            } else if outcome.verdict.is_refused() {
-                let before = answer(&rows.queued, outcome.recipient);
-                refusals.extend((before.refusals == 0 && !before.awaits_round).then_some(
-                    Refused {
-                        to: &to.address,
-                        reply: &outcome.reply,
-                        is_spam: outcome.verdict.refuses_content(),
-                    },
-                ));
-            }
-        }
-        if !self.has_delivery && !refusals.is_empty() {
-            self.history.refused(from, proof, &refusals);
-            self.history
-                .await_mail_like(from, proof, &refusals, self.now);
+    pub(crate) fn learn(&mut self, rows: &mut MessageRows<'_>, outcomes: &[&AttemptResult]) {
+        if !self.is_external {
+            self.memory.answered(&self.at, rows, outcomes);
         }
     }
 
@@ -125,7 +132,7 @@ impl RefusalJudge {
         for refusal in outcomes.iter().filter(|it| it.verdict.is_refused()) {
             let mut before = answer(&rows.queued, refusal.recipient);
             if before.first_refused_ms == 0 {
-                before.first_refused_ms = self.now.0;
+                before.first_refused_ms = self.at.now.0;
                 set_answer(&mut rows.queued, before);
             }
         }
@@ -136,7 +143,7 @@ impl RefusalJudge {
         let mut refusals = outcomes.iter().filter(|it| it.verdict.may_be_about_node());
         refusals.any(|refusal| {
             let before = answer(&rows.queued, refusal.recipient);
-            self.case(rows, &before, refusal.verdict).phase(self.now) == ProbationPhase::Counts
+            self.case(rows, &before, refusal.verdict).phase(self.at.now) == ProbationPhase::Counts
         })
     }
 
@@ -146,32 +153,34 @@ impl RefusalJudge {
         tx: &mut Tx<'_>,
         books: &Books<'_>,
         rows: &mut MessageRows<'_>,
-        RefusedRecipient {
+        refusal: RefusedRecipient,
+    ) -> Result<(), KvError> {
+        let now = self.at.now;
+        self.health.refused = self.health.refused.saturating_add(1);
+        let case = self.case(rows, &refusal.answer, refusal.verdict);
+        let ends = case.phase(now) == ProbationPhase::Counts
+            && refusal.agreement == RoundAgreement::NeedsNoRound;
+        if !self.is_external {
+            self.memory
+                .refused(&self.at, &rows.envelope, &refusal, !ends);
+        }
+        let RefusedRecipient {
             mut answer,
             verdict,
-            agreement,
-        }: RefusedRecipient,
-    ) -> Result<(), KvError> {
-        let now = self.now;
-        self.health.refused = self.health.refused.saturating_add(1);
-        let case = self.case(rows, &answer, verdict);
-        if case.phase(now) == ProbationPhase::Counts && agreement == RoundAgreement::NeedsNoRound {
+            ..
+        } = refusal;
+        if ends {
             let how = EndReason::Failed {
                 cause: Cause::Refused,
                 reason: proto::DsnReason::Refused,
                 notify_from: now,
+                is_routine: false,
             };
             rows.end(answer, how);
             return Ok(());
         }
         let is_proven = !pending_dsn::is_unproven(&rows.envelope);
         let refused_for = now.since(case.first_refused_at);
-        if self.refuses_backlog_of(rows) {
-            // What the server has refused before its outage shows no fault.
-            let is_new = answer.refusals == 0 || self.history.0.backlog_refused_real != 0;
-            let is_real = is_new && (is_proven || self.is_familiar(rows, &answer, verdict));
-            self.history.refused_backlog(rows.seq, is_real);
-        }
         let is_of_recipient = matches!(
             verdict,
             AttemptStatus::RefusedForAll | AttemptStatus::RefusedRecipient
@@ -210,38 +219,17 @@ impl RefusalJudge {
             probation: self.probation,
             received_at: rows.envelope.received_at,
             // Level 8 has stored no time during a round.
-            first_refused_at: query::time(before.first_refused_ms).unwrap_or(self.now),
+            first_refused_at: query::time(before.first_refused_ms).unwrap_or(self.at.now),
             returned_at: self.restarted(),
-            is_distrusted: self.history.refuses_all() || self.refuses_backlog_of(rows),
+            is_distrusted: self.memory.distrusts(&self.at, &rows.envelope, before),
             needs_rounds: verdict != AttemptStatus::RefusedForAll,
         }
     }
 
-    /// Whether the message has waited in an outage, and the primary has accepted none of that outage's mail.
-    fn refuses_backlog_of(&self, rows: &MessageRows<'_>) -> bool {
-        let received_at = rows.envelope.received_at;
-        received_at <= self.restarted() && !self.history.has_accepted_backlog_since(received_at)
-    }
-
-    fn is_familiar(
-        &self,
-        rows: &MessageRows<'_>,
-        answer: &proto::Answer,
-        verdict: AttemptStatus,
-    ) -> bool {
-        let envelope = &rows.envelope;
-        if verdict.refuses_content() {
-            return self
-                .history
-                .knows_sender(&envelope.reverse_path, envelope.proof());
-        }
-        let to = envelope.recipients.get(answer.recipient as usize);
-        to.is_some_and(|to| self.history.knows_mailbox(&to.address))
-    }
-
-    pub(crate) fn close(mut self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-        self.health.refuses_all = self.history.refuses_all();
-        health::store(kv, domain, self.health, self.history)
+    pub(crate) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+        let mut row = self.health.to_row();
+        self.memory.write(&mut row);
+        health::store(kv, domain, &row)
     }
 }
 

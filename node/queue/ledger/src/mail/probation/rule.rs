@@ -1,6 +1,6 @@
 //! When refused mail is tried again, and when it ends.
 //!
-//! Only times decide, and whether the primary is in doubt. So the rule needs no other mail, and further tries bring no
+//! Only times decide, and whether the refusal is distrusted. So the rule needs no other mail, and further tries bring no
 //! bounce nearer. Replicas must agree, so a change needs a new feature level.
 
 use std::time::Duration;
@@ -18,10 +18,10 @@ pub(super) const RESTORE_TIME: Duration = Duration::from_secs(24 * 3600);
 
 /// Mail that has waited so long for its first refusal counts as mail of an outage. The outages of a subdomain's host,
 /// or of a customer who fetches the mail, are not recorded.
-const LONG_WAIT: Duration = Duration::from_secs(3600);
+pub const LONG_WAIT: Duration = Duration::from_secs(3600);
 
-/// The longest wait between two tries while the primary is in doubt.
-const DOUBT_WAIT_MAX: Duration = Duration::from_secs(4 * 3600);
+/// The longest wait between two tries while refusals are distrusted.
+const DISTRUSTED_WAIT_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// With a probation of a few milliseconds, a message must not be tried all the time.
 const WAIT_MIN: Duration = Duration::from_secs(1);
@@ -45,8 +45,7 @@ pub(crate) struct RefusalCase {
     pub(crate) first_refused_at: Timestamp,
     /// The end of the primary's last outage or pause, or its last change.
     pub(crate) returned_at: Timestamp,
-    /// The primary's refusals are not trusted now: it refuses mail of a kind that it used to accept, or it has accepted
-    /// nothing from the outage in which this message waited.
+    /// The primary refuses real mail, or has accepted nothing of the backlog to which this message belongs.
     pub(crate) is_distrusted: bool,
     /// The first and the last try are made by every node. So there are fewer tries in between.
     pub(crate) needs_rounds: bool,
@@ -57,7 +56,7 @@ pub(crate) enum ProbationPhase {
     /// The customer wants the mail kept until a person decides.
     Endless,
     /// The mail is tried until it expires.
-    InDoubt,
+    Distrusted,
     /// A refusal counts from this time on.
     Kept { until: Timestamp },
     /// A refusal now ends the recipient, if its round agrees. `exit.rs` decides whether the sender gets a bounce.
@@ -73,7 +72,7 @@ impl RefusalCase {
         if probation.is_zero() {
             ProbationPhase::Counts
         } else if self.is_distrusted && !mutant("doubt-keeps-no-mail") {
-            ProbationPhase::InDoubt
+            ProbationPhase::Distrusted
         } else if now < until || mutant("refusals-never-count") {
             ProbationPhase::Kept { until }
         } else {
@@ -109,7 +108,7 @@ impl RefusalCase {
             };
         }
         let by_age = self.since().plus(age);
-        let wait_max = DOUBT_WAIT_MAX.max(probation);
+        let wait_max = DISTRUSTED_WAIT_MAX.max(probation);
         Some(match self.phase(now) {
             ProbationPhase::Kept { until } if now < until => by_age.min(until),
             _ if earliest < wait_max => by_age.min(now.plus(wait_max)),
@@ -158,7 +157,7 @@ mod tests {
             received_at: minute(first - minutes("waited=").unwrap_or(0)),
             first_refused_at: minute(first),
             returned_at: minute(if has("outage") { first } else { 0 }),
-            is_distrusted: has("doubt"),
+            is_distrusted: has("distrusted"),
             needs_rounds: has("spam"),
         };
         let mut tries = Vec::new();
@@ -186,13 +185,13 @@ mod tests {
             ("spam waited=15", "0 10 70 ends"),
             ("spam waited=60", "0 10 70 490 1440 ends"),
             (
-                "spam doubt",
+                "spam distrusted",
                 "0 10 30 70 150 310 550 790 1030 1270 1510 1750 1990 2230 2470 2710 stays",
             ),
             ("typo outage probation=1", "0 1 3 7 ends"),
             ("spam probation=60", "0 60 420 ends"),
             ("spam outage probation=300", "0 300 2100 ends"),
-            ("spam outage doubt probation=0", "0 ends"),
+            ("spam outage distrusted probation=0", "0 ends"),
             ("typo endless", "0 stays"),
         ] {
             assert_eq!(tries(case), expected, "{case}");

@@ -235,6 +235,7 @@ fn change_state(
                     _ => proto::DsnReason::Returned,
                 },
                 notify_from: now,
+                is_routine: false,
             };
             rows.end_all(state, &how);
         }

@@ -56,6 +56,10 @@ pub struct QueueEntry {
     pub round: Round,
     /// The last answer for each recipient is a refusal. If the row is queued, that is only for another try.
     pub is_refused: bool,
+    /// The primary has refused each recipient at some time. Its last answer may be a deferral.
+    pub was_refused: bool,
+    /// When the primary first answered. `None`: it has not, or did so below feature level 10.
+    pub first_answered_at: Option<Timestamp>,
 }
 
 impl QueueEntry {
@@ -330,8 +334,15 @@ pub(crate) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
     let row: proto::QueueRow = row::decode(key, value)?;
     let is_refusal =
         |it: &proto::Answer| it.awaits_round || it.refusals > 0 && it.reply.starts_with('5');
+    let has_all_answers = row.answers.len() == row.recipients.len();
     Ok(QueueEntry {
-        is_refused: row.answers.len() == row.recipients.len() && row.answers.iter().all(is_refusal),
+        is_refused: has_all_answers && row.answers.iter().all(is_refusal),
+        was_refused: has_all_answers && row.answers.iter().all(|it| it.first_refused_ms != 0),
+        first_answered_at: row
+            .answers
+            .iter()
+            .filter_map(|it| time(it.first_answered_ms))
+            .min(),
         seq: tables::seq_of(key)?,
         message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
         round: Round::from_row(&row),

@@ -15,7 +15,8 @@ use crate::mail::exit::EndReason;
 use crate::mail::notification::pending_dsn;
 use crate::mail::{fate, probation, round};
 use crate::{
-    Cause, Effect, KvError, Refusal, Reply, Seq, State, Tx, level, query, refuse, row, tables,
+    Cause, Effect, KvError, Probation, Refusal, Reply, Seq, State, Tx, level, query, refuse, row,
+    tables,
 };
 
 /// Messages that one Review checks, so that it does not delay the commands after it.
@@ -26,12 +27,17 @@ pub const REVIEW_MAX: usize = 256;
 /// no failure is reported.
 const EXPIRY_GRACE: Duration = Duration::from_secs(10 * 60);
 
-pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<Reply, KvError> {
+pub(crate) fn review(
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    seqs: &[Seq],
+    routine: &[Seq],
+) -> Result<Reply, KvError> {
     let has_record = row::exists(tx.kv, &tables::domain(domain))?;
     if !has_record && !row::exists(tx.kv, &tables::counts(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
-    if seqs.len() > REVIEW_MAX {
+    if seqs.len().max(routine.len()) > REVIEW_MAX {
         return refuse(Refusal::Malformed);
     }
     let mut books = Books::open(tx, domain)?;
@@ -39,12 +45,14 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<R
         books.remote = domain.to_string();
     }
     let is_leased = query::lease(tx.kv, domain)?.is_some_and(|lease| lease.until > tx.now);
-    let refused_cause =
-        if books.level < level::TIMED_REFUSALS || query::refusals_need_a_person(tx.kv, domain)? {
-            Cause::Expired
-        } else {
-            Cause::Refused
-        };
+    let is_alarm = books.level < level::TIMED_REFUSALS
+        || books.policy.probation == Probation::Endless
+        || books.level < level::ANSWER_LOG && query::has_level_9_alarm(tx.kv, domain)?;
+    let refused_cause = if is_alarm {
+        Cause::Expired
+    } else {
+        Cause::Refused
+    };
     let mut messages = 0;
     for queued in seqs {
         let Some(mut rows) = MessageRows::at(tx.kv, domain, *queued)? else {
@@ -54,7 +62,8 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<R
         let mut movement = Movement::Discarded;
         if has_expired(&books, &mut rows) {
             if !round::apply::before_expiry(tx, &books, &mut rows)? {
-                expire(&books, &mut rows, is_leased, refused_cause);
+                let is_routine = routine.contains(queued);
+                expire(&books, &mut rows, is_leased, refused_cause, is_routine);
                 if !fate::is_forged(&rows.envelope, books.level) {
                     movement = Movement::Returned;
                 }
@@ -83,7 +92,14 @@ fn has_expired(books: &Books<'_>, rows: &mut MessageRows<'_>) -> bool {
 }
 
 /// `refused_cause` is for refused recipients. Their end is an ordinary refusal, unless people were asked to look at them.
-fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool, refused_cause: Cause) {
+/// `is_routine` is for queued recipients.
+fn expire(
+    books: &Books<'_>,
+    rows: &mut MessageRows<'_>,
+    is_leased: bool,
+    refused_cause: Cause,
+    is_routine: bool,
+) {
     let now = books.now;
     let is_queued = rows.has(State::Queued);
     let notify_from = if is_queued && is_leased {
@@ -112,6 +128,7 @@ fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool, refuse
             cause,
             reason,
             notify_from,
+            is_routine: is_routine && state == State::Queued,
         };
         rows.end_all(state, &how);
     }

@@ -223,7 +223,7 @@ pub(crate) fn before_expiry(
 /// looks down.
 pub(crate) fn went_down(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     let mut server = ServerRecord::read(tx.kv, domain)?;
-    health::restart(tx, domain)?;
+    health::restart_for_outage(tx, domain)?;
     server.forget_nodes();
     if server != ServerRecord::default() {
         row::put(tx.kv, &tables::rounds(domain), &server.0);

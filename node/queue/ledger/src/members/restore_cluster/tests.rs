@@ -209,6 +209,7 @@ impl Old {
                 recipient,
                 verdict,
                 reply: "said".to_owned(),
+                is_by_filter: false,
             }],
         });
     }

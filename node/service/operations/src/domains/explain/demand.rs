@@ -3,19 +3,31 @@
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_mail::answer::{Demand, Subject, is_about_the_sender};
+use holdfast_transport::primary::real_mail::{RealMail, WaitingMessage};
 
 use crate::domains::state::Audience;
-use crate::domains::state::speakers::{self, Speaker};
 
 /// Messages whose last reply is read to find out what the primary demands.
 const REPLIES_READ_MAX: usize = 64;
 
 /// What the primary demands of the nodes before it takes queued mail, and its reply. The oldest mail counts first.
 pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, String)>, KvError> {
+    demand_in(
+        &RealMail::read(view, domain, query::now(view)?)?,
+        view,
+        domain,
+    )
+}
+
+pub(crate) fn demand_in(
+    real_mail: &RealMail<'_>,
+    view: &dyn KvRead,
+    domain: &Domain,
+) -> Result<Option<(Demand, String)>, KvError> {
     let has_login = query::route(view, domain)?.login.is_some();
     let mut guess = None;
-    for speaker in speakers::oldest(view, domain, REPLIES_READ_MAX) {
-        let Speaker { row, envelope } = speaker?;
+    for mail in real_mail.at_risk().take(REPLIES_READ_MAX) {
+        let WaitingMessage { row, envelope, .. } = mail?;
         let last_reply = row.last_reply;
         let demand = match Subject::of_recorded(&last_reply, has_login) {
             Some(Subject::Us(demand)) => demand,

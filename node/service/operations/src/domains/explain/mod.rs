@@ -6,17 +6,19 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, Counts, DomainRecord, Reach, ReceiveSession};
 use holdfast_ledger::{
-    Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, KvError, KvRead, PickupAcl, Policy,
-    PolicyChange, Primary, Probation, SenderCheck, Stop, WhileUp, kept_for, level,
+    FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, KvError, KvRead, PickupAcl, Policy, PolicyChange,
+    Primary, Probation, SenderCheck, Stop, WhileUp, kept_for, level,
 };
 use holdfast_mail::readable::{bytes, span, span_in_words};
 use holdfast_mail::released::{down_reason, without_error_numbers};
 use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_transport::primary::health;
+use holdfast_transport::primary::real_mail::RealMail;
 
 use super::recipients::loss_sentence;
 use super::state::Audience;
 use super::state::quota::is_full;
+pub(crate) use demand::demand_in;
 pub(super) use demand::is_firm;
 pub use demand::{demand, demand_fix};
 
@@ -64,6 +66,7 @@ pub fn sentences(
     let is_open = |session: &ReceiveSession| now.max(holdfast_cluster::now()) < session.until;
     let session = query::receive_session(view, domain)?.filter(is_open);
     let hosts = hosts(view, domain, units)?;
+    let real_mail = RealMail::read(view, domain, now)?;
     let mut says = explain(&Facts {
         units,
         domain,
@@ -71,7 +74,9 @@ pub fn sentences(
         policy: &query::policy(view, domain)?,
         own: &query::own_policy(view, domain)?,
         plan: query::subscription(view, domain)?.as_ref(),
-        doubt: query::doubt(view, domain)?,
+        refuses_real_mail: real_mail.refused_share()?.is_some()
+            || query::has_level_9_alarm(view, domain)?,
+        refuses_whole_backlog: real_mail.refuses_whole_backlog()?,
         stored: query::quota_used(view, domain)?,
         lost: query::loss(view, domain)?.map_or(0, |loss| loss.names),
         level: query::level(view)?,
@@ -167,7 +172,8 @@ struct Facts<'a> {
     own: &'a PolicyChange,
     /// The plan, with its extra steps.
     plan: Option<&'a (String, u32)>,
-    doubt: Option<Doubt>,
+    refuses_real_mail: bool,
+    refuses_whole_backlog: bool,
     /// What counts against the quota.
     stored: Counts,
     /// Names that the list has lost, and that are still accepted.
@@ -505,18 +511,29 @@ fn refusal(facts: &Facts<'_>) -> String {
         1 => " One refused message is kept.".to_owned(),
         number => format!(" {number} refused messages are kept."),
     };
-    let rule = match (facts.policy.probation, facts.doubt) {
-        (Probation::Endless, _) => "is kept until you decide, because the probation has no end".to_owned(),
-        (Probation::For(Duration::ZERO), _) => format!("ends at once, because there is no probation. It {}", bounces(facts)),
-        (_, Some(Doubt::FamiliarMail)) => {
-            "is tried until it expires, because the primary refuses mail like that which it used to accept".to_owned()
+    let rule = match facts.policy.probation {
+        Probation::Endless => {
+            "is kept until you decide, because the probation has no end".to_owned()
         }
-        (Probation::For(probation), doubt) => {
+        Probation::For(Duration::ZERO) => format!(
+            "ends at once, because there is no probation. It {}",
+            bounces(facts)
+        ),
+        Probation::For(_) if facts.refuses_real_mail => {
+            "is tried until it expires, because the primary refuses most mail of proven senders"
+                .to_owned()
+        }
+        Probation::For(probation) => {
             let (usual, after_outage) = kept_for(probation);
-            let outage = match doubt {
-                Some(_) => " Mail of the last outage is tried until it expires, because the primary has accepted none of it.".to_owned(),
-                None if after_outage > usual => format!(" Mail of an outage is tried until {} after the primary's return.", facts.units.span(after_outage)),
-                None => String::new(),
+            let outage = if facts.refuses_whole_backlog {
+                " Mail of the last outage is tried until it expires, because the primary has accepted none of it.".to_owned()
+            } else if after_outage > usual {
+                format!(
+                    " Mail of an outage is tried until {} after the primary's return.",
+                    facts.units.span(after_outage)
+                )
+            } else {
+                String::new()
             };
             return format!(
                 "Mail that the primary refuses (5xx) is tried again for {}. Then it {}.{outage}{kept}",
@@ -534,7 +551,7 @@ fn delay(facts: &Facts<'_>) -> String {
             "Senders are told after {} that their mail is late.",
             facts.units.span(delay)
         ),
-        None => "Senders are not told that their mail is late.".to_owned(),
+        None => "Senders are not told that their mail is late, unless the primary refuses the recipient of a proven sender.".to_owned(),
     }
 }
 

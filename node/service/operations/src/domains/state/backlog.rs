@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead, Policy, Seq, State};
+use holdfast_ledger::{KvError, KvRead, Policy, Probation, Seq, State, level};
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, MessageId, Timestamp};
+use holdfast_transport::primary::real_mail::RealMail;
 
 use crate::mail_search::list_owner;
 
@@ -73,7 +74,12 @@ pub fn expiring(
     let mut found = BTreeMap::<MessageId, Timestamp>::new();
     let mut unnotified = BTreeSet::new();
     let mut age = Duration::ZERO;
-    let counts_refused = LazyCell::new(|| query::refusals_need_a_person(view, domain));
+    let real_mail = LazyCell::new(|| RealMail::read(view, domain, now));
+    let counts_refused = LazyCell::new(|| {
+        let is_old_alarm =
+            query::level(view)? < level::ANSWER_LOG && query::has_level_9_alarm(view, domain)?;
+        Ok(policy.probation == Probation::Endless || is_old_alarm)
+    });
     for (state, queue) in QUEUES {
         let rows = query::in_order(None, |after, limit| queue(view, domain, after, limit));
         for row in rows.take(SCANNED_MAX) {
@@ -87,8 +93,14 @@ pub fn expiring(
                 break;
             }
             let end = row.expires_at(&policy, envelope.received_at);
-            let is_routine =
-                (state == State::Refused || row.is_refused) && !counts_refused.clone()?;
+            let is_routine = if state == State::Refused || row.is_refused {
+                !counts_refused.clone()?
+            } else {
+                real_mail
+                    .as_ref()
+                    .map_err(KvError::clone)?
+                    .expires_quietly(row.clone())?
+            };
             if let Some(end) = end.filter(|end| *end <= until && !is_routine) {
                 found.insert(row.message, end);
                 age = age.max(end.since(envelope.received_at));
@@ -145,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_oldest_message_shows_that_none_expires_soon() {
-        let mut state = TestState::at_level(holdfast_ledger::level::NEWEST);
+        let mut state = TestState::at_level(level::NEWEST);
         state.add("a.example");
         (0..200).for_each(|_| state.accept("a.example"));
         let view = Counting::new(&state.kv);

@@ -7,8 +7,8 @@
 pub mod backlog;
 mod preparation;
 mod problem;
+mod queue;
 pub mod quota;
-pub(crate) mod speakers;
 pub(crate) mod stall;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -20,11 +20,12 @@ use holdfast_ledger::customers::allowance::{self, Allowance};
 use holdfast_ledger::customers::notice::shown_address;
 use holdfast_ledger::customers::server_change;
 use holdfast_ledger::query::{self, Hosts, Reach};
-use holdfast_ledger::{KvError, KvRead, Order, Pause, Policy, Probation, Stop, level};
+use holdfast_ledger::{Command, KvError, KvRead, Order, Pause, Policy, Stop, level};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_transport::primary::health;
+use holdfast_transport::primary::real_mail::RefusedShare;
 
 use super::contract::proof;
 use super::explain;
@@ -39,9 +40,6 @@ pub const PROTECTED: &str = "protected";
 
 /// Mail counts as waiting from this age on. Younger mail may just be passing through the cluster.
 pub const QUEUED_AFTER: Duration = Duration::from_secs(15);
-
-/// Mail moves if the primary has accepted some within this time.
-const MOVING_WITHIN: Duration = Duration::from_secs(30);
 
 /// Delivery is stalled if the primary is up and accepts nothing for this long. Greylisting ends sooner.
 const STALLED_AFTER: Duration = Duration::from_secs(15 * 60);
@@ -65,6 +63,12 @@ pub struct DomainState {
     pub queued: u64,
     /// When the oldest queued message arrived.
     pub oldest: Option<Timestamp>,
+    /// The same, without the mail that a working primary refuses or defers as a matter of routine.
+    pub oldest_at_risk: Option<Timestamp>,
+    /// The evidence that the primary is refusing real mail.
+    pub refused_share: Option<RefusedShare>,
+    /// The commands that keep the refused mail of the domain and of its hosts.
+    pub keep_commands: Vec<Command>,
     /// The primary has accepted mail a moment ago.
     pub is_moving: bool,
     /// How far the delivery of an outage's backlog is, while it runs.
@@ -192,11 +196,10 @@ impl<'a> States<'a> {
         }
         self.quota(domain, &policy, &mut state)?;
         if query::counts(view, domain)?.messages > 0 {
-            self.queue(domain, &policy, reach.as_ref(), &mut state)?;
-            self.mail_to_decide(domain, &policy, &mut state)?;
+            self.open_mail(domain, &policy, reach.as_ref(), &mut state)?;
         }
         if policy.stop.is_none() {
-            self.mail_of_hosts(domain, &mut state)?;
+            self.mail_of_hosts(domain, &policy, &mut state)?;
         }
         if mutant("outage-is-green") {
             let is_outage = |kind: &Kind| matches!(kind, Kind::Down { .. } | Kind::Waiting { .. });
@@ -294,103 +297,6 @@ impl<'a> States<'a> {
         Ok(())
     }
 
-    /// Adds the size of the queue, and a problem if the queued mail is not being delivered.
-    fn queue(
-        &self,
-        domain: &Domain,
-        policy: &Policy,
-        reach: Option<&Reach>,
-        state: &mut DomainState,
-    ) -> Result<(), KvError> {
-        let view = self.view;
-        let now = self.now;
-        let Some(first) = query::queued(view, domain, None, 1)?.pop() else {
-            return Ok(());
-        };
-        let oldest = first.message.at();
-        (state.queued, state.oldest) = (query::pending(view, domain)?, Some(oldest));
-        if policy.stop.is_some() {
-            return Ok(());
-        }
-        let is_down = reach.is_some_and(|it| it.down.is_some());
-        if (!is_down || first.attempts > 0)
-            && let Some((demand, reply)) = explain::demand(view, domain)?
-            && explain::is_firm(demand, &reply)
-        {
-            state.add(None, Kind::RefusesNodes { demand, reply });
-            return Ok(());
-        }
-        if is_down {
-            return Ok(());
-        }
-        let health = query::health(view, domain)?;
-        state.is_moving = health.taken > 0 && now.since(health.last) < MOVING_WITHIN;
-        if state.is_moving {
-            let last = query::outages(view, domain)?.pop();
-            state.progress = last
-                .filter(|it| first.seq <= it.last_seq)
-                .and_then(|outage| {
-                    Some(Progress {
-                        since: outage.until?,
-                        delivered: outage.delivered,
-                        all: outage.messages(),
-                    })
-                });
-        }
-        let first = match speakers::oldest(view, domain, speakers::ROWS_MAX).next() {
-            Some(speaker) => Some(speaker?.row),
-            None => speakers::of_long_queue(view, domain)?,
-        };
-        let Some(first) = first else {
-            return Ok(());
-        };
-        let (oldest, reply) = (first.message.at(), first.last_reply);
-        let since = oldest
-            .max(health.last)
-            .max(policy.resumed_at)
-            .max(reach.map_or(oldest, |it| it.since));
-        if now.since(since) >= STALLED_AFTER
-            && health::leaves(policy) == Leaves::Delivered
-            && let Some(row) = stall::evidence(view, domain, now)?
-        {
-            let reply = row.last_reply;
-            state.add(Some(since), Kind::Stalled { reply });
-            return Ok(());
-        }
-        // Other mail may move while the oldest is deferred. That is normal for a moment after an outage.
-        let is_left_behind = first.attempts > 0
-            && state
-                .progress
-                .is_none_or(|it| now.since(it.since) >= STALLED_AFTER);
-        if is_left_behind
-            || !state.is_moving && (first.attempts > 0 || now.since(oldest) >= QUEUED_AFTER)
-        {
-            state.add(Some(oldest), Kind::Waiting { reply });
-        }
-        Ok(())
-    }
-
-    /// Adds the problems of mail that needs a person's decision: expiring, on hold or refused.
-    fn mail_to_decide(
-        &self,
-        domain: &Domain,
-        policy: &Policy,
-        state: &mut DomainState,
-    ) -> Result<(), KvError> {
-        let view = self.view;
-        if let Some(soon) = backlog::expiring(view, domain, self.now)? {
-            state.add(None, Kind::Expiring(soon));
-        }
-        if let Some(first) = query::oldest_on_hold(view, domain)? {
-            state.add(Some(first.message.at()), Kind::OnHold);
-        }
-        if let Some(since) = oldest_refused(view, domain)? {
-            let is_retried = policy.probation != Probation::Endless;
-            state.add(Some(since), Kind::Refused { is_retried });
-        }
-        Ok(())
-    }
-
     fn sent_mail(&self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
         let oldest = query::waiting_outside(self.view, domain, SENT_ROWS_MAX)?
             .into_iter()
@@ -444,46 +350,6 @@ impl<'a> States<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Adds the problems of mail for subdomains, each of which has its own queue.
-    fn mail_of_hosts(&mut self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
-        let mut waiting = Vec::new();
-        let mut expiring = None;
-        for host in self.hosts.below(self.view, domain)? {
-            expiring = expiring
-                .into_iter()
-                .chain(backlog::expiring(self.view, host, self.now)?)
-                .min_by_key(|it: &Expiring| it.first);
-            let queued = speakers::oldest(self.view, host, PAGE).next().transpose()?;
-            let on_hold = query::oldest_on_hold(self.view, host)?;
-            let first = queued
-                .map(|it| it.row.message.at())
-                .or(oldest_refused(self.view, host)?)
-                .or(on_hold.map(|row| row.message.at()));
-            waiting.extend(first.map(|since| (since, host)));
-        }
-        if let Some(soon) = expiring.filter(|_| state.expiring().is_none()) {
-            state.add(None, Kind::Expiring(soon));
-        }
-        let oldest = waiting.into_iter().min();
-        if let Some((since, host)) =
-            oldest.filter(|(since, _)| self.now.since(*since) >= QUEUED_AFTER)
-        {
-            state.add(Some(since), Kind::HostWaiting { host: host.clone() });
-        }
-        Ok(())
-    }
-}
-
-/// When the oldest refused message arrived, if people should look at the refused mail.
-fn oldest_refused(view: &dyn KvRead, domain: &Domain) -> Result<Option<Timestamp>, KvError> {
-    let refused = query::refused(view, domain, 1)?.pop();
-    // All of it may be queued for its next try.
-    let queued = query::queued(view, domain, None, 1)?.pop();
-    match refused.or(queued.filter(|row| row.is_refused)) {
-        Some(row) if query::refusals_need_a_person(view, domain)? => Ok(Some(row.message.at())),
-        _ => Ok(None),
     }
 }
 

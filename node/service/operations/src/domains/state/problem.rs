@@ -320,7 +320,7 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
             ),
             Self::RefusesNodes { demand, .. } => format!("The mail server {}.", demand.meaning()),
             Self::Stalled { .. } => {
-                "Queued mail is not delivered, although the mail server is not known to be down.".to_owned()
+                "The mail server answers, but accepts no queued mail.".to_owned()
             }
             Self::ServerChange { to, account, due_at } => {
                 let change = format!(" on, all mail goes to the server {to}, as {account} has asked.");
@@ -339,7 +339,7 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
                 format!("Mail that was sent to {} is not delivered yet.", to.to_unicode())
             }
             Self::Refused { is_retried: true } => {
-                "The mail server refuses mail that does not look like spam. It is kept and tried again.".to_owned()
+                "The mail server refuses most mail of proven senders. That mail is kept and tried again.".to_owned()
             }
             Self::Refused { .. } => {
                 "The mail server has refused mail, which is kept until a person decides.".to_owned()

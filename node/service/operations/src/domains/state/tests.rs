@@ -5,7 +5,10 @@ use holdfast_ledger::{
     AttemptResult, AttemptStatus, ClientInfo, Command, Disposal, PolicyChange, Primary, Reply,
     Route,
 };
-use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient, ReversePath};
+use holdfast_mail::answer::names_unknown_mailbox;
+use holdfast_mail::{
+    Address, Authentication, BodyRef, Envelope, MessageId, NodeId, Proof, Recipient, ReversePath,
+};
 
 use super::*;
 
@@ -197,11 +200,16 @@ fn an_outage_is_yellow_and_its_delivery_is_green_while_mail_moves() {
 }
 
 #[test]
-fn mail_on_its_way_is_no_problem_but_deferred_mail_is() {
+fn deferred_mail_is_a_problem_only_if_it_is_real_and_greylisting_is_over() {
     let mut ledger = protected();
     ledger.accept(NAME);
     is(&ledger, "green:");
     ledger.settle(NAME, AttemptStatus::Deferred, "451 4.7.1 greylisted");
+    ledger.pass(MINUTE * 14);
+    is(&ledger, "green:");
+    be_first_mx(&mut ledger);
+    is(&ledger, "green:");
+    ledger.pass(MINUTE);
     is(&ledger, "yellow: waiting");
     ledger.settle(
         NAME,
@@ -211,22 +219,31 @@ fn mail_on_its_way_is_no_problem_but_deferred_mail_is() {
     is(&ledger, "red: refuses_nodes");
 }
 
-#[test]
-fn refusals_change_the_colour_only_if_the_primary_used_to_accept_such_mail() {
-    let mut ledger = protected();
-    let refuse = |ledger: &mut TestState| {
-        ledger.accept(NAME);
-        ledger.settle(NAME, AttemptStatus::RefusedForAll, "550 5.1.1 no such user");
+fn be_first_mx(ledger: &mut TestState) {
+    let change = PolicyChange {
+        first_mx: Some(true),
+        ..PolicyChange::default()
     };
-    (0..20).for_each(|_| refuse(&mut ledger));
-    is(&ledger, "green:");
+    ledger.set(NAME, change);
+}
 
-    ledger.accept(NAME);
-    ledger.settle(NAME, AttemptStatus::Delivered, "250 ok");
-    ledger.pass(MINUTE * 60);
-    for _ in 0..holdfast_ledger::REFUSED_IN_A_ROW {
+#[test]
+fn refusals_change_the_colour_only_where_real_mail_flows() {
+    let mut ledger = protected();
+    let refuse = |ledger: &mut TestState, number| {
+        answer(
+            ledger,
+            &format!("!firm{number}"),
+            "joe",
+            "550 5.1.1 no such user",
+        )
+    };
+    (0..20).for_each(|number| refuse(&mut ledger, number));
+    is(&ledger, "green:");
+    be_first_mx(&mut ledger);
+    for number in 0..5 {
         is(&ledger, "green:");
-        refuse(&mut ledger);
+        refuse(&mut ledger, number);
     }
     is(&ledger, "yellow: refused");
 }
@@ -434,8 +451,8 @@ fn the_cost_of_a_state_does_not_grow_with_the_queue() {
     assert_eq!(rows_read(4_000), rows_read(2_000));
 }
 
-/// A new message comes, and the primary gives this answer to it.
-fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) {
+/// A new message comes, and the primary gives this answer to it. A sender with `!` is proven.
+pub(crate) fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) {
     ledger.pass(Duration::from_secs(1));
     let message = MessageId::new(ledger.now, 1);
     let address = |text: String| Address::parse(&text, false).unwrap();
@@ -445,7 +462,19 @@ fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) {
         digest: [0; 32],
     };
     let mut envelope = Envelope::new(body, vec![Recipient::new(address(format!("{to}@{NAME}")))]);
-    envelope.reverse_path = ReversePath::Mailbox(address(format!("info@{from}.example")));
+    envelope.reverse_path = ReversePath::Mailbox(address(format!(
+        "info@{}.example",
+        from.trim_start_matches('!')
+    )));
+    envelope.authentication = Some(Authentication {
+        proof: if from.starts_with('!') {
+            Proof::Proven
+        } else {
+            Proof::Unknown
+        },
+        results: "n1.example; spf=checked".to_owned(),
+        spam_status: None,
+    });
     ledger.enter(Command::Accept { envelope });
     let node = NodeId(1);
     let acquire = Command::AcquireLease {
@@ -458,6 +487,8 @@ fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) {
     };
     let verdict = if reply.starts_with('2') {
         AttemptStatus::Delivered
+    } else if names_unknown_mailbox(reply) {
+        AttemptStatus::RefusedForAll
     } else {
         AttemptStatus::Deferred
     };
@@ -466,6 +497,7 @@ fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) {
         recipient: 0,
         verdict,
         reply: reply.to_owned(),
+        is_by_filter: false,
     }];
     ledger.enter(Command::Settle {
         domain: domain(NAME),
@@ -480,24 +512,32 @@ const NO_USER: &str = "450 4.1.1 User unknown";
 const NO_REASON: &str = "451 4.3.0 Heute nicht";
 
 #[test]
-fn answers_about_single_messages_make_no_domain_red() {
-    for (reply, messages) in [
-        (NO_DOMAIN, 200),
-        (NO_USER, 200),
-        ("451 Could not verify the sender", 200),
-        ("452 4.2.2 Over quota", 200),
-        ("450 4.7.1 SPF: temporary error", 1),
-        ("550 5.7.1 Not from 192.0.2.1", 1),
-        (NO_REASON, 2),
+fn answers_about_single_messages_raise_no_alarm_not_even_before_the_expiry() {
+    for (reply, sender, messages) in [
+        (NO_DOMAIN, "spam", 1_100),
+        (NO_USER, "!spam", 200),
+        ("451 Could not verify the sender", "spam", 200),
+        ("452 4.2.2 Over quota", "!spam", 200),
+        ("450 4.7.1 SPF: temporary error", "!spam", 1),
+        ("550 5.7.1 rejected by DMARC policy", "spam", 200),
+        (NO_REASON, "spam", 200),
+        (NO_REASON, "!spam", 2),
     ] {
         let mut ledger = protected();
         for number in 0..messages {
-            answer(&mut ledger, &format!("spam{number}"), "joe", reply);
+            answer(
+                &mut ledger,
+                &format!("{sender}{number}"),
+                &format!("u{number}"),
+                reply,
+            );
         }
-        ledger.pass(MINUTE * 20);
+        ledger.pass(DAY * 4 + MINUTE);
+        ledger.read_zone(NAME, Ok(""));
+        let state = state_of(&ledger, NAME);
         assert_eq!(
-            words(&state_of(&ledger, NAME)),
-            "yellow: waiting",
+            (&*words(&state), state.oldest_at_risk),
+            ("green:", None),
             "{reply}"
         );
     }
@@ -506,32 +546,32 @@ fn answers_about_single_messages_make_no_domain_red() {
 #[test]
 fn a_server_that_takes_the_mail_behind_the_deferred_is_not_stalled_whatever_its_words() {
     let mut ledger = protected();
-    (0..20).for_each(|_| answer(&mut ledger, "spam", "joe", NO_REASON));
+    (0..20).for_each(|number| answer(&mut ledger, &format!("!spam{number}"), "joe", NO_REASON));
     ledger.pass(MINUTE * 20);
     is(&ledger, "red: stalled");
     answer(&mut ledger, "vera", "joe", "250 ok");
     ledger.pass(MINUTE * 20);
-    is(&ledger, "yellow: waiting");
+    is(&ledger, "green:");
 }
 
 #[test]
 fn a_server_that_defers_everything_is_noticed_behind_spam_whatever_its_words() {
     let people = ["ann", "bob", "eve"];
-    for (reply, messages) in [
-        ("452 4.3.1 No space", 1),
-        (NO_REASON, 3),
-        (NO_DOMAIN, 3),
-        (NO_USER, 3),
-        ("452 4.2.2 Over quota", 3),
-        ("450 4.2.0 Greylisted", 3),
+    for (reply, messages, is_first_mx) in [
+        ("452 4.3.1 No space", 1, false),
+        (NO_REASON, 3, false),
+        (NO_DOMAIN, 3, false),
+        ("450 4.2.0 Greylisted", 3, false),
+        (NO_USER, 3, true),
+        ("452 4.2.2 Over quota", 3, true),
     ] {
         let mut ledger = protected();
-        for name in people {
-            answer(&mut ledger, name, name, "250 ok");
+        if is_first_mx {
+            be_first_mx(&mut ledger);
         }
         (0..200).for_each(|_| answer(&mut ledger, "spam", "ann", NO_DOMAIN));
         for name in &people[..messages] {
-            answer(&mut ledger, name, name, reply);
+            answer(&mut ledger, &format!("!{name}"), name, reply);
         }
         ledger.pass(MINUTE * 20);
         assert_eq!(words(&state_of(&ledger, NAME)), "red: stalled", "{reply}");

@@ -1,27 +1,30 @@
-//! An ordinary month at a backup MX of three nodes, with default settings.
+//! An ordinary month at three nodes, with default settings.
 //!
-//! While the primary is up, only spam comes. Real mail comes in outages, with a typo among it. A seed chooses the mail,
-//! and the order and the length of the troubles. The ledger, the domain's state and the notices are the product's.
-//! `nodes.rs` stands in for the delivery, whose rounds have a simulation of their own
-//! (`node/queue/delivery/src/tests/half_well/`).
+//! A backup MX gets only spam while the primary is up, and real mail in outages, with a typo among it. A first MX gets
+//! real mail each day. A seed chooses the kind of customer, the mail, and the order and the length of the troubles. The
+//! ledger, the domain's state and the notices are the product's. `nodes.rs` stands in for the delivery, whose rounds
+//! have a simulation of their own (`node/queue/delivery/src/tests/half_well/`).
 //!
-//! `world.rs` is the server with its senders, and `rules.rs` judges. `HOLDFAST_MONTH_SEEDS=100` plays more seeds.
+//! `rules.rs` judges. `HOLDFAST_MONTH_SEEDS=100` plays more seeds.
 
+mod mail;
 mod nodes;
 mod rules;
-mod world;
+mod server;
+mod trouble;
 
 use std::time::Duration;
 
 use holdfast_fixtures::ledger::{TestState, domain};
-use holdfast_ledger::{Command, level};
+use holdfast_ledger::{Command, PolicyChange, level};
 
 use super::news::News;
 use crate::domains::state::tests::state_of;
-use crate::notices::event_type;
+use mail::{FULL_MAILBOX, Letter};
 use nodes::Nodes;
 use rules::Rules;
-use world::{Dice, Server, TROUBLES, Trouble};
+use server::Server;
+use trouble::Trouble;
 
 const NAME: &str = "example.org";
 
@@ -29,90 +32,181 @@ const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 const STEP: Duration = Duration::from_secs(5 * 60);
 
-/// Each trouble has six days. So mail that is kept until it expires is gone before the next one.
-const STEPS_PER_TROUBLE: u32 = 6 * 24 * 12;
+const STEPS_PER_DAY: u32 = 24 * 12;
 
-/// The steps between two spams at a quiet domain, and at a busy one.
-const SPAM_EVERY: [u64; 2] = [150, 6];
+/// Each trouble has six days, which begin in the morning. So mail can expire in it.
+const STEPS_PER_TROUBLE: u32 = 6 * STEPS_PER_DAY;
+
+/// A first MX gets real mail in the first ten hours of a day.
+const OFFICE_STEPS: u32 = 10 * 12;
+
+/// The step of the day in which the server restarts.
+const RESTART_STEP: u32 = 19 * 12;
+
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, end: u64) -> u64 {
+        self.0 = holdfast_system::simulated::mix(self.0.wrapping_add(1));
+        self.0 % end
+    }
+}
+
+struct Customer {
+    is_first_mx: bool,
+    /// The steps between two spams.
+    spam_every: u64,
+    greylists: bool,
+    /// Its server says "Access denied" for an unknown mailbox.
+    is_vague: bool,
+    restarts_nightly: bool,
+}
+
+impl Customer {
+    /// The first four seeds have each property with and without a first MX.
+    fn from_seed(seed: u64) -> Self {
+        let has = |bit: u64| (seed ^ seed >> 1 ^ seed >> (2 + bit) ^ bit) % 2 == 1;
+        Self {
+            is_first_mx: seed % 4 >= 2,
+            spam_every: if seed.is_multiple_of(2) { 150 } else { 12 },
+            greylists: has(0),
+            is_vague: has(1),
+            restarts_nightly: has(2),
+        }
+    }
+}
 
 struct Month {
     dice: Dice,
+    customer: Customer,
     ledger: TestState,
     nodes: Nodes,
     server: Server,
     news: News,
     rules: Rules,
-    spam_every: u64,
 }
 
 impl Month {
     /// Returns the rules that were broken.
     fn play(seed: u64, level: u32) -> Vec<String> {
+        let customer = Customer::from_seed(seed);
         let mut ledger = TestState::at_level(level);
         ledger.add(NAME);
-        ledger.observe(NAME, true);
-        let mut month = Self {
-            dice: Dice(seed),
-            nodes: Nodes::join(&mut ledger, level),
-            ledger,
-            server: Server::new(seed),
-            news: News::default(),
-            rules: Rules::default(),
-            spam_every: SPAM_EVERY[seed as usize % 2],
+        let change = PolicyChange {
+            first_mx: Some(customer.is_first_mx),
+            ..PolicyChange::default()
         };
-        let mut troubles = TROUBLES.to_vec();
+        ledger.set(NAME, change);
+        ledger.observe(NAME, true);
+        let mut troubles = Trouble::later_ones(customer.is_first_mx);
+        let mut month = Self {
+            dice: Dice(seed << 32),
+            nodes: Nodes::join(&mut ledger),
+            ledger,
+            server: Server::new(customer.is_vague, customer.greylists),
+            news: News::default(),
+            rules: Rules::new(customer.is_first_mx),
+            customer,
+        };
+        month.meet(Trouble::OneMailboxLeft);
         while !troubles.is_empty() {
             let trouble = troubles.swap_remove(month.dice.below(troubles.len() as u64) as usize);
             month.meet(trouble);
+            month.server.has_closed_mailboxes = true;
         }
         month.rules.end(&month.ledger)
     }
 
     fn meet(&mut self, trouble: Trouble) {
         let begins = 24 + self.dice.below(24) as u32;
-        let returns = begins + 12 + self.dice.below(60) as u32;
-        let mended = returns + trouble.aftermath(&mut self.dice);
+        let returns = begins + trouble.outage(&mut self.dice);
+        let fixed = returns + trouble.aftermath(self.customer.is_first_mx, &mut self.dice);
         for step in 0..STEPS_PER_TROUBLE {
             self.ledger.pass(STEP);
-            if step % 288 == 0 {
+            if step % STEPS_PER_DAY == 0 {
                 self.ledger.read_zone(NAME, Ok(""));
             }
             if step == begins {
-                self.rules.trouble_begins(trouble);
+                self.rules.trouble_begins(trouble, self.ledger.now);
+            }
+            if step % STEPS_PER_DAY == RESTART_STEP && self.customer.restarts_nightly {
+                self.restart();
             }
             let is_away = (begins..returns).contains(&step);
-            self.server
-                .set(trouble, is_away, (returns..mended).contains(&step));
-            if is_away || step == returns {
-                self.ledger.observe(NAME, !self.server.is_down);
+            let is_down = is_away && trouble != Trouble::DiskFull;
+            self.server.fault = (begins..fixed).contains(&step).then_some(trouble);
+            if begins < returns && (is_away || step == returns) {
+                self.ledger.observe(NAME, !is_down);
                 self.ledger.pass(Duration::from_secs(1));
             }
-            self.receive(trouble, is_away, step == begins + 1);
+            if step == returns {
+                self.rules.server_is_back(self.ledger.now);
+            }
+            for letter in self.new_mail(step, is_away, step == begins + 1) {
+                self.accept(letter, is_away);
+            }
             self.nodes.review(&mut self.ledger);
-            self.nodes
-                .deliver(&mut self.ledger, &self.server, &mut self.rules);
-            self.survey();
-            if step >= mended {
+            if !is_down {
+                self.nodes
+                    .deliver(&mut self.ledger, &mut self.server, &mut self.rules);
+            }
+            // The leader surveys far more often. That matters only around an outage.
+            if (begins..returns + 24).contains(&step) || step.is_multiple_of(3) {
+                self.survey();
+            }
+            if step >= fixed {
                 self.rules.trouble_is_over(&self.ledger);
             }
         }
     }
 
-    fn receive(&mut self, trouble: Trouble, is_away: bool, has_typo: bool) {
-        let has_real_mail = is_away && trouble != Trouble::OnlySpamWaits;
+    /// The server is down for four minutes, and two spams come.
+    fn restart(&mut self) {
+        self.ledger.observe(NAME, false);
+        for _ in 0..2 {
+            let spam = Letter::spam(&mut self.dice);
+            self.accept(spam, false);
+        }
+        self.rules.server_restarts();
+        self.ledger.pass(MINUTE * 4);
+        self.ledger.observe(NAME, true);
+        self.ledger.pass(Duration::from_secs(1));
+    }
+
+    fn new_mail(&mut self, step: u32, is_away: bool, has_typo: bool) -> Vec<Letter> {
+        let dice = &mut self.dice;
         let mut letters = Vec::new();
-        if self.dice.below(self.spam_every) == 0 || is_away && self.dice.below(2) == 0 {
-            letters.push(self.dice.spam(has_real_mail || !is_away));
+        if dice.below(self.customer.spam_every) == 0 || is_away && dice.below(2) == 0 {
+            letters.push(Letter::spam(dice));
         }
+        let has_real_mail = if is_away {
+            self.server.fault != Some(Trouble::OnlySpamWaits)
+        } else {
+            self.customer.is_first_mx && step % STEPS_PER_DAY < OFFICE_STEPS && dice.below(3) == 0
+        };
         if has_real_mail {
-            letters.push(self.dice.real());
-            letters.extend(has_typo.then(|| self.dice.typo()));
+            letters.push(Letter::real(dice, self.server.has_closed_mailboxes));
+            letters.extend((has_typo && is_away).then(|| Letter::typo(dice)));
         }
-        for letter in letters {
-            let envelope = letter.envelope(self.ledger.now, self.dice.below(u64::MAX));
-            self.rules.received(envelope.id, letter, is_away);
-            self.ledger.accept_envelope(envelope);
+        // The full mailbox gets its mail in the first hours, so that this can expire.
+        if self.server.fault == Some(Trouble::FullMailbox) && step < 72 && step.is_multiple_of(4) {
+            let letter = if self.customer.is_first_mx {
+                Letter::real(dice, true)
+            } else {
+                Letter::spam(dice)
+            };
+            letters.push(Letter {
+                mailbox: Some(FULL_MAILBOX),
+                ..letter
+            });
         }
+        letters
+    }
+
+    fn accept(&mut self, letter: Letter, is_in_outage: bool) {
+        let envelope = letter.envelope(self.ledger.now, self.dice.below(u64::MAX));
+        self.rules.received(envelope.id, letter, is_in_outage);
+        self.ledger.accept_envelope(envelope);
     }
 
     /// What the leader does every few seconds.
@@ -123,8 +217,7 @@ impl Month {
             .unwrap();
         let announcements = self.news.take();
         let events = announcements.iter().flat_map(|it| &it.events);
-        self.rules
-            .surveyed(&self.ledger, &state, events.map(event_type));
+        self.rules.surveyed(&self.ledger, &state, events);
         if !announcements.is_empty() {
             self.ledger.enter(Command::Announce { announcements });
         }
@@ -134,22 +227,25 @@ impl Month {
     }
 }
 
-#[test]
-fn an_ordinary_month_has_no_alarm_without_a_cause_and_no_cause_without_an_alarm() {
+/// Plays the seeds of one kind of customer.
+fn passes(is_first_mx: bool) {
     let seeds = std::env::var("HOLDFAST_MONTH_SEEDS").map_or(4, |it| it.parse().unwrap());
-    for seed in 0..seeds {
-        assert_eq!(Month::play(seed, level::NEWEST), [""; 0], "seed {seed}");
-    }
+    let first = std::env::var("HOLDFAST_MONTH_FIRST").map_or(0, |it| it.parse().unwrap());
+    let seeds = (first..seeds).filter(|seed| Customer::from_seed(*seed).is_first_mx == is_first_mx);
+    let broken = seeds.flat_map(|seed| {
+        let rules = Month::play(seed, level::NEWEST).into_iter();
+        rules.map(move |rule| format!("seed {seed}: {rule}\n"))
+    });
+    let broken: String = broken.collect();
+    assert!(broken.is_empty(), "{broken}");
 }
 
 #[test]
-fn the_ledger_of_level_8_fails_the_month() {
-    let broken = Month::play(0, level::TIMED_REFUSALS - 1).join("\n");
-    for rule in [
-        "no alarm without a cause",
-        "no cause without an alarm",
-        "spam costs little",
-    ] {
-        assert!(broken.contains(rule), "{rule} is not in:\n{broken}");
-    }
+fn a_backup_mx_has_no_alarm_without_a_cause_and_no_cause_without_an_alarm() {
+    passes(false);
+}
+
+#[test]
+fn a_first_mx_has_no_alarm_without_a_cause_and_no_cause_without_an_alarm() {
+    passes(true);
 }

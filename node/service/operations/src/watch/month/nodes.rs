@@ -1,27 +1,30 @@
 //! Three nodes that do what the ledger asks for. Each turn takes a second.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use holdfast_fixtures::ledger::{TestState, domain};
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{AttemptResult, AttemptStatus, Command, Member, REVIEW_MAX, Reply, level};
-use holdfast_mail::NodeId;
+use holdfast_ledger::{AttemptResult, Command, Member, REVIEW_MAX, Reply};
+use holdfast_mail::answer::is_by_filter;
+use holdfast_mail::{MessageId, NodeId, Timestamp};
+use holdfast_transport::primary::real_mail::RealMail;
 
 use super::rules::Rules;
-use super::world::Server;
+use super::server::Server;
 use super::{HOUR, NAME};
 use crate::domains::state::tests::state_of;
 
 /// The outcomes in one Settle.
-const BATCH: usize = 8;
+const BATCH: usize = 16;
 
 pub(super) struct Nodes {
     ids: Vec<NodeId>,
-    level: u32,
+    last_offers: HashMap<MessageId, Timestamp>,
 }
 
 impl Nodes {
-    pub(super) fn join(ledger: &mut TestState, level: u32) -> Self {
+    pub(super) fn join(ledger: &mut TestState) -> Self {
         for number in [2, 3] {
             let (token_id, secret_hash) = ([number; 16], [number; 32]);
             ledger.enter(Command::Invite {
@@ -44,7 +47,8 @@ impl Nodes {
             });
         }
         let ids = query::on_duty(&ledger.kv).unwrap();
-        Self { ids, level }
+        let last_offers = HashMap::new();
+        Self { ids, last_offers }
     }
 
     pub(super) fn review(&self, ledger: &mut TestState) {
@@ -54,42 +58,50 @@ impl Nodes {
         rows.retain(|row| {
             row.retry_at.min(row.expires_at(&policy, row.message.at())) <= Some(ledger.now)
         });
+        let queued = query::queued(&ledger.kv, &domain, None, usize::MAX).unwrap();
+        let has_expired =
+            |row: &QueueEntry| row.expires_at(&policy, row.message.at()) <= Some(ledger.now);
+        rows.extend(queued.into_iter().filter(has_expired));
         for rows in rows.chunks(REVIEW_MAX) {
             let seqs = rows.iter().map(|row| row.seq).collect();
-            ledger.enter(Command::Review {
-                domain: domain.clone(),
-                seqs,
-            });
+            let real_mail = RealMail::read(&ledger.kv, &domain, ledger.now).unwrap();
+            ledger.enter(real_mail.review(seqs).unwrap());
         }
     }
 
     /// The first node tries all mail that is due. Then each node tries the mail that waits for it.
-    pub(super) fn deliver(&self, ledger: &mut TestState, server: &Server, rules: &mut Rules) {
-        if server.is_down {
-            return;
-        }
-        let now = ledger.now;
-        self.offer(0, ledger, server, rules, |row| {
-            row.retry_at <= Some(now) || row.round.waits_for(self.ids[0])
-        });
-        for node in [1, 2, 0] {
-            self.offer(node, ledger, server, rules, |row| {
-                row.round.waits_for(self.ids[node])
+    pub(super) fn deliver(
+        &mut self,
+        ledger: &mut TestState,
+        server: &mut Server,
+        rules: &mut Rules,
+    ) {
+        for (turn, node) in [0, 1, 2, 0].into_iter().enumerate() {
+            let mut rows = query::queued(&ledger.kv, &domain(NAME), None, usize::MAX).unwrap();
+            rows.retain(|row| {
+                row.round.waits_for(self.ids[node]) || turn == 0 && self.is_due(row, ledger.now)
             });
+            self.offer(node, &rows, ledger, server, rules);
         }
     }
 
+    /// Deferred mail is tried in each step at first, and later at each full hour.
+    fn is_due(&self, row: &QueueEntry, now: Timestamp) -> bool {
+        let hour = |at: Timestamp| at.0 / 3_600_000;
+        let is_old = row.attempts > 6 && !row.was_refused;
+        let deferred_at = self.last_offers.get(&row.message).filter(|_| is_old);
+        row.retry_at <= Some(now) && deferred_at.is_none_or(|at| hour(*at) < hour(now))
+    }
+
     fn offer(
-        &self,
+        &mut self,
         node: usize,
+        rows: &[QueueEntry],
         ledger: &mut TestState,
-        server: &Server,
+        server: &mut Server,
         rules: &mut Rules,
-        is_due: impl Fn(&QueueEntry) -> bool,
     ) {
         let domain = domain(NAME);
-        let mut rows = query::queued(&ledger.kv, &domain, None, usize::MAX).unwrap();
-        rows.retain(is_due);
         if rows.is_empty() {
             return;
         }
@@ -104,18 +116,14 @@ impl Nodes {
         };
         for rows in rows.chunks(BATCH) {
             let outcomes = rows.iter().map(|row| {
-                let (verdict, reply) = server.answer(node, rules.letter(row.message));
+                let (verdict, reply) = server.answer(node, rules.letter(row.message), ledger.now);
                 rules.offered(row.message, verdict, ledger.now);
-                let is_unknown = verdict == AttemptStatus::RefusedRecipient
-                    && self.level < level::TIMED_REFUSALS;
+                self.last_offers.insert(row.message, ledger.now);
                 AttemptResult {
                     message: row.message,
                     recipient: 0,
-                    verdict: if is_unknown {
-                        AttemptStatus::Refused
-                    } else {
-                        verdict
-                    },
+                    verdict,
+                    is_by_filter: is_by_filter(reply),
                     reply: reply.to_owned(),
                 }
             });
@@ -126,8 +134,10 @@ impl Nodes {
                 epoch,
                 outcomes,
             });
-            // People can look at any moment, also in the middle of a round.
-            rules.seen(ledger, &state_of(ledger, NAME));
+            // People can look at any moment, also in the middle of the first round.
+            if rows.iter().any(|row| row.attempts < 3) {
+                rules.seen(ledger, &state_of(ledger, NAME));
+            }
         }
         ledger.enter(Command::ReleaseLease {
             domain,

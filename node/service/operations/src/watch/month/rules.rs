@@ -1,123 +1,155 @@
 //! What must be true in an ordinary month.
 //!
-//! - **No alarm without a cause.** Without a trouble, the domain is green, and its only notice is the digest.
-//! - **No cause without an alarm.** Each trouble shows in the state, and makes its notice.
-//! - **Real mail arrives**: within 15 minutes if a node could deliver it, and in any case in the end.
+//! - **No alarm without a cause.** Without a trouble, the domain is green. A trouble raises only its own alarms, once.
+//! - **No cause without an alarm.** Each trouble shows in the state, and makes its notice. Refusals of a backlog are
+//!   reported within the hour.
+//! - **Real mail arrives**: within half an hour if a node could deliver it, and in any case in the end. A first MX may
+//!   bounce a little before it can tell that its server is broken.
 //! - **A sender who mistyped is told** within 90 minutes. No other sender gets a delay notice, unless it is proven and
 //!   its recipient is refused.
-//! - **Spam costs little**: ten offers and 48 hours at most, unless the server is in doubt.
+//! - **Spam costs little**: ten offers and 48 hours at most, unless the server's refusals cannot be trusted.
+//! - **No backscatter**: a sender that is not proven gets no bounce for the filter's refusal.
+//! - **No digest of spam**: a digest needs undelivered mail of a proven sender.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_fixtures::ledger::{TestState, domain};
+use holdfast_ledger::customers::notice::Event;
 use holdfast_ledger::{AttemptStatus, query};
 use holdfast_mail::{MessageId, Proof, Timestamp, dsn};
 
-use super::world::{Kind, Letter, Server, Trouble};
+use super::mail::{Kind, Letter};
+use super::trouble::Trouble;
 use super::{HOUR, MINUTE, NAME};
 use crate::domains::state::DomainState;
+use crate::notices::event_type;
 
 /// The notices of an outage's end come within this time.
 const NOTICES_AFTER_HOURS: u32 = 2;
+
+/// From so many proven senders on, a backlog of refused spam looks like one that a broken server refuses.
+const PROVEN_SPAM_LOOKS_REAL: usize = 5;
 
 struct Tracked {
     letter: Letter,
     offers: u32,
     first_offer: Option<Timestamp>,
     first_refusal: Option<Timestamp>,
+    last_status: Option<AttemptStatus>,
     is_recipient_refused: bool,
-    lacks_mailbox: bool,
-    is_delivered: bool,
-    /// The server is right to be in doubt about it.
-    is_in_doubt: bool,
+    /// The cluster has a reason to retry it until it expires.
+    may_be_kept: bool,
+    /// The cluster cannot know yet that the server is broken.
+    may_bounce: bool,
 }
 
 struct Episode {
     trouble: Trouble,
     /// The words of the states, and the types of the notices.
     alarms: BTreeSet<&'static str>,
-    mended_at: Option<Timestamp>,
+    proven_spam: usize,
+    back_at: Timestamp,
+    fixed_at: Option<Timestamp>,
 }
 
 #[derive(Default)]
 pub(super) struct Rules {
+    is_first_mx: bool,
     open: BTreeMap<MessageId, Tracked>,
     episode: Option<Episode>,
+    /// Until then a refused backlog of proven spam may keep the domain yellow.
+    spam_looks_real_until: Timestamp,
+    /// Mail of a proven sender has ended undelivered since the last digest.
+    is_digest_due: bool,
     /// The first breach of each rule.
     broken: BTreeMap<&'static str, String>,
 }
 
-impl Trouble {
-    fn alarms(self) -> &'static [&'static str] {
-        match self {
-            Self::DiskFull => &["stalled", "delivery.stalled", "server.down", "server.back"],
-            Self::LostUsers => &["down", "server.down", "refused", "server.refuses"],
-            _ => &["down", "server.down", "server.back"],
+impl Rules {
+    pub(super) fn new(is_first_mx: bool) -> Self {
+        Self {
+            is_first_mx,
+            ..Self::default()
         }
     }
 
-    /// Whether the server may be in doubt for a good reason.
-    fn may_cause_doubt(self) -> bool {
-        matches!(self, Self::LostUsers | Self::OnlySpamWaits)
-    }
-}
-
-impl Rules {
     pub(super) fn letter(&self, id: MessageId) -> &Letter {
         &self.open[&id].letter
     }
 
     pub(super) fn received(&mut self, id: MessageId, letter: Letter, is_in_outage: bool) {
-        let trouble = self.episode.as_ref().map(|it| it.trouble);
-        let is_in_doubt = trouble
-            .is_some_and(|it| it == Trouble::LostUsers || is_in_outage && it.may_cause_doubt());
-        self.open.insert(
-            id,
-            Tracked {
-                letter,
-                offers: 0,
-                first_offer: None,
-                first_refusal: None,
-                is_recipient_refused: false,
-                lacks_mailbox: false,
-                is_delivered: false,
-                is_in_doubt,
-            },
-        );
+        let mut may_be_kept = id.at() < self.spam_looks_real_until;
+        let mut may_bounce = false;
+        if let Some(episode) = &mut self.episode {
+            let trouble = episode.trouble;
+            let is_only_spam = is_in_outage && trouble == Trouble::OnlySpamWaits;
+            episode.proven_spam += usize::from(is_only_spam && letter.proof == Proof::Proven);
+            may_be_kept |= is_only_spam || trouble.refuses_real_mail();
+            may_bounce =
+                !is_in_outage && trouble.refuses_real_mail() && !episode.alarms.contains("refused");
+        }
+        let mail = Tracked {
+            letter,
+            offers: 0,
+            first_offer: None,
+            first_refusal: None,
+            last_status: None,
+            is_recipient_refused: false,
+            may_be_kept,
+            may_bounce,
+        };
+        self.open.insert(id, mail);
     }
 
-    pub(super) fn offered(&mut self, id: MessageId, verdict: AttemptStatus, now: Timestamp) {
+    pub(super) fn offered(&mut self, id: MessageId, status: AttemptStatus, now: Timestamp) {
         let mail = self.open.get_mut(&id).unwrap();
+        if status == AttemptStatus::Deferred {
+            return;
+        }
         // The count begins anew if a mailbox is back, and the filter sees the message for the first time.
-        if verdict == AttemptStatus::RefusedAsSpam && mail.lacks_mailbox {
+        if status == AttemptStatus::Refused && mail.is_recipient_refused {
             mail.offers = 0;
         }
-        mail.lacks_mailbox = verdict == AttemptStatus::RefusedForAll;
-        if verdict != AttemptStatus::Deferred {
-            mail.offers += 1;
-            mail.first_offer.get_or_insert(now);
-        }
-        if verdict.is_refused() {
+        mail.offers += 1;
+        mail.first_offer.get_or_insert(now);
+        if status.is_refused() {
             mail.first_refusal.get_or_insert(now);
         }
-        mail.is_recipient_refused |= matches!(
-            verdict,
-            AttemptStatus::RefusedForAll | AttemptStatus::RefusedRecipient
-        );
-        mail.is_delivered = verdict.is_delivered();
+        mail.is_recipient_refused |= status.is_refused() && status != AttemptStatus::Refused;
+        mail.last_status = Some(status);
     }
 
-    pub(super) fn trouble_begins(&mut self, trouble: Trouble) {
+    /// All kept mail is a backlog now, of which the server may accept nothing.
+    pub(super) fn server_restarts(&mut self) {
+        self.open.values_mut().for_each(|it| it.may_be_kept = true);
+    }
+
+    pub(super) fn trouble_begins(&mut self, trouble: Trouble, now: Timestamp) {
         // Spam that is still kept becomes a part of the backlog.
         for mail in self.open.values_mut() {
             (mail.offers, mail.first_offer) = (0, None);
-            mail.is_in_doubt |= trouble.may_cause_doubt();
+            mail.may_be_kept |= trouble.refuses_real_mail() || trouble == Trouble::OnlySpamWaits;
         }
+        let is_recent_and_proven = |(id, mail): &(&MessageId, &Tracked)| {
+            now.since(id.at()) <= HOUR && mail.letter.proof == Proof::Proven
+        };
         self.episode = Some(Episode {
             trouble,
             alarms: BTreeSet::new(),
-            mended_at: None,
+            proven_spam: self.open.iter().filter(is_recent_and_proven).count(),
+            back_at: now,
+            fixed_at: None,
         });
+    }
+
+    pub(super) fn server_is_back(&mut self, now: Timestamp) {
+        let episode = self.episode.as_mut().unwrap();
+        episode.back_at = now;
+        if episode.trouble == Trouble::OnlySpamWaits
+            && episode.proven_spam >= PROVEN_SPAM_LOOKS_REAL
+        {
+            self.spam_looks_real_until = now.plus(HOUR * (5 * 24 + 1));
+        }
     }
 
     /// The server is well. Its trouble counts as a cause for some hours more, until its kept mail was tried.
@@ -125,39 +157,18 @@ impl Rules {
         let Some(episode) = &mut self.episode else {
             return;
         };
-        let lingers = match episode.trouble {
-            Trouble::LostUsers => 4 + NOTICES_AFTER_HOURS,
-            _ => NOTICES_AFTER_HOURS,
-        };
-        if ledger
-            .now
-            .since(*episode.mended_at.get_or_insert(ledger.now))
-            < HOUR * lingers
-        {
+        let lingers = NOTICES_AFTER_HOURS + 4 * u32::from(episode.trouble.refuses_real_mail());
+        let fixed_at = *episode.fixed_at.get_or_insert(ledger.now);
+        if ledger.now.since(fixed_at) < HOUR * lingers {
             return;
         }
         let Episode {
             trouble, alarms, ..
         } = self.episode.take().unwrap();
-        if let Some(missing) = trouble.alarms().iter().find(|it| !alarms.contains(*it)) {
-            self.breach(
-                "no cause without an alarm",
-                ledger,
-                format!("{trouble:?} has no {missing}"),
-            );
-        }
-        // A node that is shut out is refused familiar mail, until the next node has tried.
-        let is_needless = |word| word != "refused" || trouble != Trouble::ShutsOutNode;
-        let needless = ["refused", "server.refuses", "expiring", "missed"];
-        if let Some(alarm) = needless
-            .iter()
-            .find(|it| trouble != Trouble::LostUsers && is_needless(**it) && alarms.contains(*it))
-        {
-            self.breach(
-                "no alarm without a cause",
-                ledger,
-                format!("{trouble:?} makes {alarm}"),
-            );
+        let due = trouble.alarms(self.is_first_mx);
+        if let Some(missing) = due.iter().find(|it| !alarms.contains(*it)) {
+            let how = format!("{trouble:?} has no {missing}");
+            self.breach("no cause without an alarm", ledger, how);
         }
     }
 
@@ -167,44 +178,68 @@ impl Rules {
         }
     }
 
-    pub(super) fn surveyed(
+    pub(super) fn surveyed<'a>(
         &mut self,
         ledger: &TestState,
         state: &DomainState,
-        notices: impl Iterator<Item = &'static str>,
+        notices: impl Iterator<Item = &'a Event>,
     ) {
         self.seen(ledger, state);
-        for notice in notices.filter(|it| *it != "mail.undelivered") {
-            self.alarm(ledger, notice);
-        }
-        let kv = &ledger.kv;
-        let rows = [
-            query::queued(kv, &domain(NAME), None, usize::MAX),
-            query::refused(kv, &domain(NAME), usize::MAX),
-        ];
-        let kept = BTreeSet::from_iter(
-            rows.into_iter()
-                .flat_map(Result::unwrap)
-                .map(|row| row.message),
-        );
-        for (id, mail) in std::mem::take(&mut self.open) {
-            if let Some(rule) = mail.broken_rule(ledger, id, kept.contains(&id)) {
+        self.judge_mail(ledger);
+        for notice in notices.map(event_type) {
+            let episode = self.episode.as_ref();
+            if notice == "mail.undelivered" {
+                if !std::mem::take(&mut self.is_digest_due) {
+                    self.breach("no digest of spam", ledger, "one was sent".to_owned());
+                }
+            } else if episode.is_some_and(|it| it.alarms.contains(notice)) {
                 self.breach(
-                    rule,
+                    "no alarm without a cause",
                     ledger,
-                    format!("{:?} after {} offers", mail.letter, mail.offers),
+                    format!("a second {notice}"),
                 );
+            } else {
+                self.alarm(ledger, notice);
             }
-            self.open.extend(kept.contains(&id).then_some((id, mail)));
+        }
+        if let Some(episode) = &self.episode
+            && matches!(
+                episode.trouble,
+                Trouble::LostUsers | Trouble::OneMailboxLeft
+            )
+            && episode.alarms.contains("server.back")
+            && !episode.alarms.contains("server.refuses")
+            && ledger.now.since(episode.back_at) > HOUR
+        {
+            let how = format!("{:?} has no notice after an hour", episode.trouble);
+            self.breach("no cause without an alarm", ledger, how);
+        }
+    }
+
+    fn judge_mail(&mut self, ledger: &TestState) {
+        let rows = [
+            query::queued(&ledger.kv, &domain(NAME), None, usize::MAX),
+            query::refused(&ledger.kv, &domain(NAME), usize::MAX),
+        ];
+        let rows = rows.into_iter().flat_map(Result::unwrap);
+        let kept = BTreeSet::from_iter(rows.map(|row| row.message));
+        for (id, mail) in std::mem::take(&mut self.open) {
+            let is_kept = kept.contains(&id);
+            if let Some(rule) = mail.broken_rule(ledger, id, is_kept) {
+                let how = format!("{:?} after {} offers", mail.letter, mail.offers);
+                self.breach(rule, ledger, how);
+            }
+            self.is_digest_due |=
+                !is_kept && !mail.is_delivered() && mail.letter.proof == Proof::Proven;
+            self.open.extend(is_kept.then_some((id, mail)));
         }
     }
 
     pub(super) fn end(mut self, ledger: &TestState) -> Vec<String> {
-        if self
-            .open
-            .values()
-            .any(|mail| mail.letter.kind == Kind::Real)
-        {
+        let is_stuck = |(id, mail): (&MessageId, &Tracked)| {
+            mail.letter.kind == Kind::Real && ledger.now.since(id.at()) > HOUR
+        };
+        if self.open.iter().any(is_stuck) {
             self.breach("real mail arrives", ledger, "it still waits".to_owned());
         }
         self.broken
@@ -214,9 +249,19 @@ impl Rules {
     }
 
     fn alarm(&mut self, ledger: &TestState, word: &'static str) {
-        match &mut self.episode {
-            Some(episode) => drop(episode.alarms.insert(word)),
-            None => self.breach("no alarm without a cause", ledger, word.to_owned()),
+        let mut has_cause =
+            ledger.now < self.spam_looks_real_until && matches!(word, "refused" | "server.refuses");
+        let mut trouble = None;
+        if let Some(episode) = &mut self.episode {
+            episode.alarms.insert(word);
+            let due = episode.trouble.alarms(self.is_first_mx);
+            // A backlog waits for a moment, or for greylisting.
+            has_cause |= due.contains(&word) || word == "waiting" && due.contains(&"server.down");
+            trouble = Some(episode.trouble);
+        }
+        if !has_cause {
+            let how = format!("{word} in {trouble:?}");
+            self.breach("no alarm without a cause", ledger, how);
         }
     }
 
@@ -228,6 +273,10 @@ impl Rules {
 }
 
 impl Tracked {
+    fn is_delivered(&self) -> bool {
+        self.last_status == Some(AttemptStatus::Delivered)
+    }
+
     fn broken_rule(
         &self,
         ledger: &TestState,
@@ -236,19 +285,22 @@ impl Tracked {
     ) -> Option<&'static str> {
         let age = |since: Option<Timestamp>| ledger.now.since(since.unwrap_or(ledger.now));
         let has = |kind| query::pending_dsn(&ledger.kv, id, kind).unwrap().is_some();
-        let may_be_told = self.letter.proof == Proof::Proven && self.is_recipient_refused;
+        let is_proven = self.letter.proof == Proof::Proven;
         let is_late = match self.letter.kind {
-            _ if self.is_in_doubt => false,
-            _ if self.is_recipient_refused => {
-                age(self.first_offer) > Server::RETRY_MAX + MINUTE * 15
-            }
-            _ => age(self.first_offer) > MINUTE * 15,
+            _ if self.may_be_kept => false,
+            // Mail for a lost mailbox is tried last a day after the return.
+            _ if self.is_recipient_refused => age(self.first_offer) > HOUR * 24 + MINUTE * 30,
+            _ => age(self.first_offer) > MINUTE * 30,
         };
+        let is_filtered = self.last_status == Some(AttemptStatus::Refused);
         match self.letter.kind {
-            _ if has(dsn::Kind::Delayed) && !may_be_told => {
+            _ if has(dsn::Kind::Delayed) && !(is_proven && self.is_recipient_refused) => {
                 Some("only a proven sender hears of a refused recipient")
             }
-            Kind::Real if !self.is_delivered && (!is_kept || is_late) => Some("real mail arrives"),
+            _ if is_filtered && !is_proven && has(dsn::Kind::Failed) => Some("no backscatter"),
+            Kind::Real if !self.is_delivered() && (!is_kept && !self.may_bounce || is_late) => {
+                Some("real mail arrives")
+            }
             Kind::Typo
                 if age(self.first_refusal) > MINUTE * 90
                     && !has(dsn::Kind::Delayed)
@@ -257,7 +309,7 @@ impl Tracked {
                 Some("a sender who mistyped is told")
             }
             Kind::Spam
-                if !self.is_in_doubt && (self.offers > 10 || age(self.first_offer) > HOUR * 48) =>
+                if !self.may_be_kept && (self.offers > 10 || age(self.first_offer) > HOUR * 48) =>
             {
                 Some("spam costs little")
             }

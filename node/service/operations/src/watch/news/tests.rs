@@ -3,14 +3,18 @@ use holdfast_ledger::{AttemptResult, AttemptStatus, Command, PolicyChange, level
 use holdfast_mail::{Address, Authentication, Envelope, Proof, ReversePath};
 
 use super::*;
+use crate::domains::state::tests::answer;
 use crate::notices::event_type;
+use crate::notices::text::Text;
 
 const NAME: &str = "example.org";
+const NO_USER: &str = "550 5.1.1 no such user";
 
 /// A leader that surveys one domain.
 struct Leader {
     ledger: TestState,
     news: News,
+    last_event: Event,
 }
 
 impl Leader {
@@ -22,6 +26,7 @@ impl Leader {
         Self {
             ledger,
             news: News::default(),
+            last_event: Event::default(),
         }
     }
 
@@ -42,6 +47,9 @@ impl Leader {
                     .flat_map(|it| &it.events)
                     .map(event_type),
             );
+            if let Some(event) = announcements.iter().flat_map(|it| &it.events).next_back() {
+                self.last_event = event.clone();
+            }
             if !announcements.is_empty() {
                 self.ledger.enter(Command::Announce { announcements });
             }
@@ -50,6 +58,14 @@ impl Leader {
             }
         }
         types.join(" ")
+    }
+
+    fn last_text(&self) -> Text {
+        let event = Event {
+            domain: NAME.to_owned(),
+            ..self.last_event.clone()
+        };
+        Text::from_events(&[event], Some("https://portal.example"))
     }
 
     fn server(&mut self, is_up: bool) -> &mut Self {
@@ -226,36 +242,64 @@ fn undelivered_mail_makes_one_event_a_day() {
 }
 
 #[test]
-fn refusals_are_told_once_and_only_if_the_server_used_to_accept_such_mail() {
+fn refusals_of_real_mail_are_told_once_with_their_numbers() {
     let mut leader = Leader::new();
-    let answer = |leader: &mut Leader, messages: u32, verdict, reply| {
-        for _ in 0..messages {
-            leader.ledger.accept(NAME);
-            leader.ledger.settle(NAME, verdict, reply);
+    let refuse = |leader: &mut Leader, numbers: std::ops::Range<u32>| {
+        for number in numbers {
+            answer(
+                &mut leader.ledger,
+                &format!("!firm{number}"),
+                "joe",
+                NO_USER,
+            );
         }
     };
-    answer(&mut leader, 1, AttemptStatus::Delivered, "250 ok");
-    answer(
-        &mut leader,
-        20,
-        AttemptStatus::RefusedAsSpam,
-        "550 5.7.1 spam",
-    );
+    let first_mx = PolicyChange {
+        first_mx: Some(true),
+        ..PolicyChange::default()
+    };
+    leader.ledger.set(NAME, first_mx);
+    refuse(&mut leader, 0..4);
+    answer(&mut leader.ledger, "!vera", "ann", "250 ok");
     assert_eq!(leader.minutes(60), "");
-    answer(
-        &mut leader,
-        5,
-        AttemptStatus::RefusedForAll,
-        "550 5.1.1 no such user",
-    );
+    refuse(&mut leader, 4..6);
     assert_eq!(leader.minutes(60), "server.refuses");
-    answer(
-        &mut leader,
-        5,
-        AttemptStatus::RefusedForAll,
-        "550 5.1.1 no such user",
+    let text = leader.last_text().body();
+    assert!(
+        text.contains("refused 6 messages")
+            && text.contains("of 6 domains, and accepted mail of 1."),
+        "{text}"
     );
+    refuse(&mut leader, 6..12);
     assert_eq!(leader.minutes(25 * 60), "");
+}
+
+#[test]
+fn the_report_of_an_outage_gives_facts_and_does_not_wait_for_deferred_spam() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.server(false).minutes(5), "server.down");
+    for (to, reply) in [
+        ("ann", "250 ok"),
+        ("admin", NO_USER),
+        ("Sales", NO_USER),
+        ("sales", NO_USER),
+        ("ann", "450 4.1.8 Sender address rejected: Domain not found"),
+    ] {
+        answer(&mut leader.ledger, "spam", to, reply);
+    }
+    assert_eq!(leader.server(true).minutes(59), "server.back");
+    assert_eq!(leader.minutes(1), "backlog.delivered");
+    let text = leader.last_text();
+    assert_eq!(text.subject, "Report on the outage of example.org");
+    assert_eq!(
+        text.body(),
+        "The server has accepted 1 message from the outage of 2027-01-15 08:00 UTC. 3 messages: still refused by the \
+         server, and kept for now. 1 message: deferred by the server, on hold or deleted.\n\n\
+         The server called these mailboxes unknown (with the number of messages): sales (2), admin (1).\n\n\
+         Spam and mistyped addresses need no action. If the server should accept some of this mail, fix the server, and \
+         then retry the mail in the portal.\n\n\
+         https://portal.example/d/example.org/mail?state=refused"
+    );
 }
 
 /// Four senders have written, and the server gives each of them this reply.
@@ -265,12 +309,13 @@ fn deferring(reply: &str, proof: Proof, mailboxes: u64) -> Leader {
     let mut outcomes = Vec::new();
     for number in 0..4 {
         let id = MessageId::new(ledger.now, number.into());
-        let from = Address::parse(&format!("s{number}@sender.example"), false).unwrap();
+        let from = Address::parse(&format!("s@sender{number}.example"), false).unwrap();
         let envelope = Envelope {
             reverse_path: ReversePath::Mailbox(from),
             authentication: Some(Authentication {
                 proof,
-                ..Authentication::by_login()
+                results: "n1.example; spf=checked".to_owned(),
+                spam_status: None,
             }),
             ..envelope(id, &format!("u{}@{NAME}", number % mailboxes))
         };
@@ -280,6 +325,7 @@ fn deferring(reply: &str, proof: Proof, mailboxes: u64) -> Leader {
             recipient: 0,
             verdict: AttemptStatus::Deferred,
             reply: reply.to_owned(),
+            is_by_filter: false,
         });
     }
     ledger.settle_all(NAME, outcomes);
@@ -293,11 +339,14 @@ fn a_server_that_takes_no_mail_is_in_an_outage_but_not_for_spam_or_full_mailboxe
         (FULL_DISK, Proof::Proven, 4, true),
         (
             "451 4.7.1 Service unavailable - try again later",
-            Proof::Unknown,
+            Proof::Proven,
             2,
             true,
         ),
-        ("451 nicht jetzt", Proof::Unknown, 4, true),
+        ("451 nicht jetzt", Proof::Proven, 4, true),
+        ("451 nicht jetzt", Proof::Unknown, 4, false),
+        (FULL_DISK, Proof::Unknown, 4, true),
+        (FULL_DISK, Proof::Forged, 4, false),
         (FULL_DISK, Proof::Proven, 1, false),
         ("451 4.7.1 not now", Proof::Forged, 4, false),
         ("452 4.2.2 Mailbox full", Proof::Proven, 4, false),

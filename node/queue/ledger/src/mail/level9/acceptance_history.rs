@@ -15,7 +15,7 @@
 //!
 //! A primary is also in doubt while it has accepted none of an outage's mail. That doubt keeps only this *backlog*.
 //!
-//! Replicas must agree on all of this. So a change of a number, of the hash or of a rule needs a new feature level.
+//! Levels 7 to 9 use it, so none of this may change.
 
 use std::time::Duration;
 
@@ -23,9 +23,10 @@ use holdfast_mail::{Address, MessageId, Proof, ReversePath, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::Seq;
+use crate::mail::probation::{is_postmaster, name_hash as hash};
 
 /// This many refusals of familiar mail, with no accepted message in between, begin a doubt.
-pub const REFUSED_IN_A_ROW: u32 = 5;
+pub(crate) const REFUSED_IN_A_ROW: u32 = 5;
 
 /// Two accepted messages of any kind end a doubt, if they are so far apart.
 const OTHER_MAIL_FOR: Duration = Duration::from_secs(24 * 3600);
@@ -35,19 +36,33 @@ const NAMES_MAX: usize = 128;
 
 /// The mail that a primary usually accepts, and what it has refused since it last accepted any.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct AcceptanceHistory(pub(crate) proto::Habits);
+pub(crate) struct AcceptanceHistory(pub(crate) proto::Habits);
 
 /// The refusal of a message for one recipient.
 #[derive(Clone, Copy, Debug)]
-pub struct Refused<'a> {
-    pub to: &'a Address,
-    pub reply: &'a str,
-    pub is_spam: bool,
+pub(crate) struct Refused<'a> {
+    pub(crate) to: &'a Address,
+    pub(crate) reply: &'a str,
+    pub(crate) is_spam: bool,
 }
 
 impl AcceptanceHistory {
+    pub(crate) fn from_field(habits: Option<proto::Habits>) -> Self {
+        Self(habits.unwrap_or_default())
+    }
+
+    pub(crate) fn into_field(self) -> Option<proto::Habits> {
+        (self != Self::default()).then_some(self.0)
+    }
+
     /// The primary has accepted a message for this recipient.
-    pub fn accepted(&mut self, from: &ReversePath, proof: Proof, to: &Address, now: Timestamp) {
+    pub(crate) fn accepted(
+        &mut self,
+        from: &ReversePath,
+        proof: Proof,
+        to: &Address,
+        now: Timestamp,
+    ) {
         self.accepted_names(sender(from, proof), hash(to.local()), now);
     }
 
@@ -75,13 +90,6 @@ impl AcceptanceHistory {
         }
     }
 
-    /// Copies the most recently accepted sender and mailbox from `other`.
-    pub fn accepted_last_of(&mut self, other: &Self, at: Timestamp) {
-        if let Some(mailbox) = other.0.mailboxes.last() {
-            self.accepted_names(other.0.senders.last().copied(), *mailbox, at);
-        }
-    }
-
     fn accepted_names(&mut self, sender: Option<u32>, mailbox: u32, now: Timestamp) {
         if self.doubted_since().is_some() {
             let history = &mut self.0;
@@ -102,7 +110,7 @@ impl AcceptanceHistory {
     }
 
     /// The primary has refused a message for the first time, for these recipients.
-    pub fn refused(&mut self, from: &ReversePath, proof: Proof, refusals: &[Refused<'_>]) {
+    pub(crate) fn refused(&mut self, from: &ReversePath, proof: Proof, refusals: &[Refused<'_>]) {
         let is_known_sender = self.knows_sender(from, proof);
         let history = &mut self.0;
         history.refused = history.refused.saturating_add(1);
@@ -131,7 +139,7 @@ impl AcceptanceHistory {
     }
 
     /// After [`Self::refused`]: notes which mail must be accepted to end a doubt. Without this, any mail ends it.
-    pub fn await_mail_like(
+    pub(crate) fn await_mail_like(
         &mut self,
         from: &ReversePath,
         proof: Proof,
@@ -159,25 +167,20 @@ impl AcceptanceHistory {
     }
 
     /// Whether the primary is doubted, because it refuses also mail like that which it used to accept.
-    pub fn refuses_all(&self) -> bool {
+    pub(crate) fn refuses_all(&self) -> bool {
         self.doubted_since().is_some() || self.0.familiar >= REFUSED_IN_A_ROW && self.0.is_general
     }
 
-    pub fn doubted_since(&self) -> Option<Timestamp> {
+    pub(crate) fn doubted_since(&self) -> Option<Timestamp> {
         (self.0.doubted_since_ms != 0).then_some(Timestamp(self.0.doubted_since_ms))
     }
 
-    pub fn knows_sender(&self, from: &ReversePath, proof: Proof) -> bool {
+    pub(crate) fn knows_sender(&self, from: &ReversePath, proof: Proof) -> bool {
         sender(from, proof).is_some_and(|sender| self.0.senders.contains(&sender))
     }
 
-    pub fn knows_mailbox(&self, to: &Address) -> bool {
+    pub(crate) fn knows_mailbox(&self, to: &Address) -> bool {
         self.0.mailboxes.contains(&hash(to.local()))
-    }
-
-    /// Whether the primary has accepted a message that came into the cluster after this one.
-    pub fn has_accepted_later_mail(&self, message: MessageId) -> bool {
-        message.at() < Timestamp(self.0.newest_accepted_ms)
     }
 
     /// Forgets the streak of refusals, but neither what the primary usually accepts nor a doubt.
@@ -205,11 +208,6 @@ impl Refused<'_> {
     }
 }
 
-/// Servers exempt postmaster from their lists and filters (RFC 5321 section 4.5.1), so its mail proves nothing.
-fn is_postmaster(to: &Address) -> bool {
-    to.local().eq_ignore_ascii_case("postmaster")
-}
-
 fn sender(from: &ReversePath, proof: Proof) -> Option<u32> {
     let ReversePath::Mailbox(address) = from else {
         return None;
@@ -230,13 +228,6 @@ fn remember(names: &mut Vec<u32>, name: u32) {
     names.retain(|it| *it != name);
     names.push(name);
     names.drain(..names.len().saturating_sub(NAMES_MAX));
-}
-
-/// FNV-1a. A name that matches by chance can only keep mail longer.
-fn hash(name: &str) -> u32 {
-    name.bytes().fold(0x811c_9dc5, |hash, byte| {
-        (hash ^ u32::from(byte.to_ascii_lowercase())).wrapping_mul(0x0100_0193)
-    })
 }
 
 #[cfg(test)]

@@ -1,0 +1,78 @@
+//! Why a queued message has not been delivered.
+
+use holdfast_ledger::query::{self, QueueEntry};
+use holdfast_ledger::round::RoundFailure;
+use holdfast_ledger::{ClientInfo, KvError};
+use holdfast_mail::answer::{DeferralCause, Demand, Subject};
+use holdfast_mail::{Envelope, Proof};
+use holdfast_smtp::client::OriginalClient;
+
+use super::RealMail;
+use crate::primary::original_client;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holdup {
+    /// The server was never offered the message.
+    Untried,
+    /// The server has not answered, or its reply is about itself.
+    Server,
+    /// The reply is about the nodes.
+    Nodes,
+    /// The server has deferred this message, for its sender, its mailbox or its content.
+    Deferred(DeferralCause),
+    /// The server has refused it. It is queued only for another try.
+    Refused,
+}
+
+impl Holdup {
+    /// Whether the server has said what it thinks of the message.
+    pub fn is_about_the_message(self) -> bool {
+        matches!(self, Self::Deferred(_) | Self::Refused)
+    }
+}
+
+/// In a round of refusals, the next node may be greylisted before it is refused too.
+pub(super) fn is_refused(row: &QueueEntry) -> bool {
+    row.is_refused || row.round.is_open() && row.round.failure() == RoundFailure::Refused
+}
+
+impl RealMail<'_> {
+    pub(super) fn holdup(&self, row: &QueueEntry, envelope: &Envelope) -> Result<Holdup, KvError> {
+        if row.attempts == 0 {
+            return Ok(Holdup::Untried);
+        }
+        if is_refused(row) {
+            return Ok(Holdup::Refused);
+        }
+        let reply = &row.last_reply;
+        let Some(about) = Subject::of_recorded(reply, false) else {
+            return Ok(Holdup::Server);
+        };
+        // Forwarding breaks SPF only for a sender whose SPF passed here. A 4xx says that the sender's DNS has failed.
+        let is_about_sender = about == Subject::Us(Demand::SenderPolicy)
+            && (envelope.proof() != Proof::Proven || reply.starts_with('4'))
+            || self.is_about_client(about, reply, envelope)?;
+        Ok(match DeferralCause::classify(reply) {
+            _ if is_about_sender => Holdup::Deferred(DeferralCause::Sender),
+            _ if matches!(about, Subject::Us(_)) => Holdup::Nodes,
+            DeferralCause::Server if self.is_overtaken(row) => {
+                Holdup::Deferred(DeferralCause::Unexplained)
+            }
+            DeferralCause::Server => Holdup::Server,
+            cause => Holdup::Deferred(cause),
+        })
+    }
+
+    /// Whether the primary objects to the original client, which it was told by XCLIENT or PROXY.
+    fn is_about_client(
+        &self,
+        about: Subject,
+        reply: &str,
+        envelope: &Envelope,
+    ) -> Result<bool, KvError> {
+        Ok(original_client::is_about_client(about, reply)
+            && OriginalClient::from_envelope(envelope)
+                .is_some_and(|it| original_client::may_be_named(&it))
+            && query::route(self.view, self.domain)?.client_info != ClientInfo::None)
+    }
+}

@@ -1,0 +1,189 @@
+//! Whether a primary is refusing real mail: it has refused most of the proven mail of a backlog, or of a first MX's
+//! recent traffic, and there was enough to tell.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use holdfast_ledger::query::{self, QueueEntry};
+use holdfast_ledger::{AnswerKind, Command, KvError, PROOF_KEPT, SenderAnswer, WhileUp};
+use holdfast_mail::{Timestamp, mutant};
+
+use super::{Backlog, ROWS_MAX, RealMail, holdup};
+
+/// So many refused sender domains are enough to tell.
+const SENDERS_MIN: usize = 5;
+
+/// The recent traffic of a first MX. A night has only spam, so a shorter time would raise false alarms.
+const RECENT: Duration = Duration::from_secs(24 * 3600);
+
+/// A working server that breaks must be noticed sooner: by so many refusals in a row within this time.
+const SUDDEN_SENDERS_MIN: usize = 10;
+const SUDDEN: Duration = Duration::from_secs(2 * 3600);
+
+/// How long after the server's return the rest of a backlog is awaited. It may be greylisted.
+const BACKLOG_AWAITED: Duration = Duration::from_secs(30 * 60);
+
+/// While new mail is refused, the ledger is asked to keep the mail of so long ahead.
+const KEPT_AHEAD: Duration = Duration::from_secs(3600);
+
+/// The evidence that a primary is refusing real mail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusedShare {
+    /// Numbers of proven sender domains. For a long backlog they are a sample.
+    pub refused: usize,
+    pub accepted: usize,
+    /// When the first of the refused messages came.
+    pub since: Timestamp,
+    /// Makes the ledger retry the mail until it expires. `None`: it does so already.
+    pub keep_command: Option<Command>,
+}
+
+/// Mail that is judged together.
+#[derive(Clone, Copy)]
+enum Sample {
+    Backlog(Backlog),
+    /// The traffic that the server has first answered since this time.
+    Traffic {
+        since: Timestamp,
+        senders_min: usize,
+    },
+    /// The traffic since an alarm began, as long as mail of that alarm is kept.
+    Alarm {
+        since: Timestamp,
+        until: Timestamp,
+    },
+}
+
+impl RealMail<'_> {
+    /// `None`: the primary is not refusing real mail, or that mail is delivered or gone.
+    pub fn refused_share(&self) -> Result<Option<RefusedShare>, KvError> {
+        for sample in self.samples() {
+            let Some(share) = self.count(sample) else {
+                continue;
+            };
+            let is_new = self.log.kept().1 < share.since;
+            if !(is_new && self.is_incomplete(sample)?)
+                && self.keeps_refused(|row| self.has_row(sample, row))?
+            {
+                return Ok(Some(share));
+            }
+        }
+        Ok(None)
+    }
+
+    fn samples(&self) -> impl Iterator<Item = Sample> + '_ {
+        let (since, until) = self.log.kept();
+        let recent = Sample::Traffic {
+            since: self.now.minus(RECENT),
+            senders_min: SENDERS_MIN,
+        };
+        let accepted = self
+            .log
+            .entries()
+            .iter()
+            .filter(|it| it.kind() == AnswerKind::Accepted);
+        let accepted_at = Timestamp(accepted.map(|it| it.answered_ms).max().unwrap_or_default());
+        let sudden = (self.now.since(accepted_at) >= PROOF_KEPT).then(|| Sample::Traffic {
+            since: Timestamp(accepted_at.0 + 1).max(self.now.minus(SUDDEN)),
+            senders_min: SUDDEN_SENDERS_MIN,
+        });
+        let traffic = [Sample::Alarm { since, until }, recent]
+            .into_iter()
+            .chain(sudden);
+        let traffic = traffic.filter(|_| !mutant("first-mx-is-not-judged"));
+        self.backlogs().map(Sample::Backlog).chain(traffic)
+    }
+
+    /// The share, if the server has refused most of the sample and that is enough to tell.
+    fn count(&self, sample: Sample) -> Option<RefusedShare> {
+        let entries = self
+            .log
+            .entries()
+            .iter()
+            .filter(|it| self.has_entry(sample, it));
+        let (accepted, mut refused): (Vec<&SenderAnswer>, Vec<_>) =
+            entries.partition(|it| it.kind() == AnswerKind::Accepted);
+        // A filter that lets some mail through works.
+        if !accepted.is_empty() && !mutant("refused-content-always-counts") {
+            refused.retain(|it| it.kind() == AnswerKind::RefusedRecipient);
+        }
+        let senders = BTreeSet::from_iter(refused.iter().map(|it| it.sender)).len();
+        let senders_min = match sample {
+            _ if mutant("one-refusal-is-enough") => 1,
+            Sample::Traffic { senders_min, .. } => senders_min,
+            Sample::Backlog(_) | Sample::Alarm { .. } => SENDERS_MIN,
+        };
+        let is_most = senders > accepted.len()
+            && (accepted.is_empty() || !mutant("one-accepted-message-is-enough"));
+        let since = Timestamp(refused.first()?.received_ms);
+        (senders >= senders_min && is_most).then(|| RefusedShare {
+            refused: senders,
+            accepted: accepted.len(),
+            since,
+            keep_command: self.keep_command(sample, since),
+        })
+    }
+
+    fn keep_command(&self, sample: Sample, since: Timestamp) -> Option<Command> {
+        // A passed session whose refusal is not handed on queues new mail too.
+        let gets_new_mail = self.policy.first_mx || self.policy.while_up == WhileUp::Pass;
+        let (needed_until, until) = match sample {
+            Sample::Backlog(backlog) if !gets_new_mail => (backlog.end(), backlog.end()),
+            _ => (self.now.plus(KEPT_AHEAD / 2), self.now.plus(KEPT_AHEAD)),
+        };
+        // The end of a running outage moves on. Its mail cannot end before the server is back.
+        let is_needed = self.log.kept().1 < needed_until && needed_until != self.now;
+        is_needed.then(|| Command::KeepRefusedMail {
+            domain: self.domain.clone(),
+            since_ms: since.0,
+            until_ms: until.0,
+        })
+    }
+
+    fn has_entry(&self, sample: Sample, entry: &SenderAnswer) -> bool {
+        let received_at = Timestamp(entry.received_ms);
+        // The answers of a former server say nothing.
+        let is_current = Timestamp(entry.answered_ms) >= self.log.changed_at();
+        (is_current || matches!(sample, Sample::Backlog(Backlog::Outage { .. })))
+            && self.has(sample, received_at, Timestamp(entry.first_answered_ms))
+    }
+
+    fn has_row(&self, sample: Sample, row: &QueueEntry) -> bool {
+        let received_at = row.message.at();
+        !matches!(sample, Sample::Alarm { until, .. } if until < received_at)
+            && self.has(
+                sample,
+                received_at,
+                row.first_answered_at.unwrap_or_default(),
+            )
+    }
+
+    fn has(&self, sample: Sample, received_at: Timestamp, first_answered_at: Timestamp) -> bool {
+        let is_traffic = || self.is_traffic(received_at, first_answered_at);
+        match sample {
+            Sample::Backlog(backlog) => self.backlog_of(received_at) == Some(backlog),
+            Sample::Traffic { since, .. } => since <= first_answered_at && is_traffic(),
+            Sample::Alarm { since, .. } => since <= received_at && is_traffic(),
+        }
+    }
+
+    /// Whether the server has just come back, and may yet accept the rest of the backlog.
+    fn is_incomplete(&self, sample: Sample) -> Result<bool, KvError> {
+        if !matches!(sample, Sample::Backlog(it) if self.now.since(it.end()) < BACKLOG_AWAITED) {
+            return Ok(false);
+        }
+        let queued = query::queued(self.view, self.domain, None, ROWS_MAX)?;
+        Ok(queued
+            .iter()
+            .any(|row| !holdup::is_refused(row) && self.has_row(sample, row)))
+    }
+}
+
+impl Backlog {
+    fn end(self) -> Timestamp {
+        match self {
+            Self::Outage { until, .. } => until,
+            Self::Change { at } => at,
+        }
+    }
+}
