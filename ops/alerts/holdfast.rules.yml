@@ -174,7 +174,7 @@ groups:
           summary: "{{ $labels.instance }} accepts no new mail: its disk is nearly full"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDiskFull.md
       - alert: HoldfastMailHeldLong
-        expr: holdfast_held_oldest_seconds > 259200
+        expr: holdfast_held_at_risk_oldest_seconds > 259200
         for: 15m
         labels:
           severity: warning
@@ -192,7 +192,9 @@ groups:
           summary: "Messages of {{ $labels.domain }} that expire within a day: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBackSoon.md
       - alert: HoldfastMailGivenBack
-        expr: 'round(sum by (cluster) (increase(holdfast_mail_given_back_total{why="expired"}[1h]))) > 0'
+        expr: >-
+          round(sum by (cluster) (increase(holdfast_mail_given_back_total{why="expired"}[1h]))) > 0
+          unless max by (cluster) (holdfast_expired_messages) == 0
         labels:
           severity: warning
           cause: customer
@@ -240,7 +242,7 @@ groups:
           severity: warning
           cause: customer
         annotations:
-          summary: "A primary refuses the nodes, or mail that does not look like spam"
+          summary: "A primary refuses the nodes, or most mail of proven senders"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastPrimaryRefuses.md
       - alert: HoldfastNotAccepting
         expr: >-

@@ -47,8 +47,9 @@ tests:
       - *member
       - {series: 'holdfast_held_expiring_messages{instance="a", domain="shop.example"}', values: 1x90}
       - {series: 'holdfast_grace_messages{instance="a", domain="shop.example"}', values: 1x90}
-      - {series: 'holdfast_held_oldest_seconds{instance="a"}', values: 400000x90}
+      - {series: 'holdfast_held_at_risk_oldest_seconds{instance="a"}', values: 400000x90}
       - {series: 'holdfast_missed_messages{instance="a"}', values: 2x90}
+      - {series: 'holdfast_expired_messages{instance="a"}', values: 195x90}
       - {series: 'holdfast_mail_given_back_total{instance="a", why="expired"}', values: 1000x40 1195x49}
     promql_expr_test:
       - expr: count by (severity, cause) (ALERTS{alertstate="firing"})
@@ -62,6 +63,20 @@ tests:
             exp_annotations:
               summary: "Messages that have expired in the last hour: 197"
               runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBack.md
+
+  - name: deferred spam that waits for days and expires makes no alert
+    interval: 1m
+    input_series:
+      - *target
+      - *member
+      - {series: 'holdfast_held_oldest_seconds{instance="a"}', values: 400000x90}
+      - {series: 'holdfast_held_at_risk_oldest_seconds{instance="a"}', values: 0x90}
+      - {series: 'holdfast_expired_messages{instance="a"}', values: 0x90}
+      - {series: 'holdfast_mail_given_back_total{instance="a", why="expired"}', values: 1000x40 1001x49}
+    promql_expr_test:
+      - expr: count(ALERTS{cause="customer"})
+        eval_time: 50m
+        exp_samples: []
 
   - name: a link that flaps makes one alert, and a short break makes none
     interval: 1m

@@ -93,6 +93,11 @@ impl Page<'_, '_> {
             fates.listed.content_bytes as f64,
         )?;
         self.gauge(
+            "expired_messages",
+            "Messages that expired and bounced, except those that raise no alarm, until they are redelivered or dismissed",
+            fates.listed.expired as f64,
+        )?;
+        self.gauge(
             "missed_messages",
             "Messages that expired without a notification, until they are redelivered or dismissed",
             fates.listed.missed as f64,

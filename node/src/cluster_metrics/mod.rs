@@ -118,6 +118,12 @@ impl Collector for ClusterMetrics {
         match read {
             Ok((drills, queue, fates, notices)) => {
                 page.domains(self.surveys.last().as_deref(), &queue.longest)?;
+                let at_risk = self.surveys.last().and_then(|it| it.oldest_at_risk);
+                page.gauge(
+                    "held_at_risk_oldest_seconds",
+                    "Age of the oldest queued message, except those that a working primary defers and that raise no alarm",
+                    at_risk.map_or(0.0, |at| self.cluster.ledger_now().since(at).as_secs_f64()),
+                )?;
                 page.gauge(
                     "notices_queued",
                     "Notices of events that their mailbox or webhook has not accepted yet",
