@@ -3,11 +3,13 @@
 use holdfast_context::Cluster;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::{Filter, KvError, KvRead, query};
+use holdfast_mail::Timestamp;
 use holdfast_mail::readable::{count, count_is};
 
 use super::Subject::{Domains, Filters};
 use super::{Finding, Node};
 use crate::domains::check::zone::lacks_a_spare_host;
+use crate::domains::state::{Kind, Service, States};
 
 const ADD_FILTERS: &str = "set filters.rspamd or filters.blocklists in the file of each node";
 
@@ -28,10 +30,16 @@ struct Census {
     with_one_node: u64,
     first_with_one_node: Vec<String>,
     filtered: u64,
+    /// Their primary answers, and refuses or defers their real mail.
+    undelivered: u64,
 }
 
 pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
-    let census = match cluster.read_long(Census::read).await {
+    let (service, now) = (cluster.service(), cluster.time());
+    let census = match cluster
+        .read_long(move |view| Census::read(view, &service, now))
+        .await
+    {
         Ok(census) => census,
         Err(error) => return vec![Domains.not_tried("", error.to_string())],
     };
@@ -74,8 +82,9 @@ fn without_filters(nodes: &[Node]) -> Option<String> {
 }
 
 impl Census {
-    fn read(view: &dyn KvRead) -> Result<Self, KvError> {
+    fn read(view: &dyn KvRead, service: &Service, now: Timestamp) -> Result<Self, KvError> {
         let mut census = Self::default();
+        let mut states = States::new(view, service, now);
         for record in query::all_domains(view) {
             let name = record?.name;
             if name.as_str() == DRILL_DOMAIN {
@@ -83,6 +92,16 @@ impl Census {
             }
             census.all += 1;
             census.filtered += u64::from(query::policy(view, &name)?.filter != Filter::Off);
+            if query::counts(view, &name)?.messages > 0 {
+                census.undelivered += u64::from(states.for_domain(&name)?.has(|kind| {
+                    matches!(
+                        kind,
+                        Kind::Refused { is_retried: true }
+                            | Kind::RefusesNodes { .. }
+                            | Kind::Stalled { .. }
+                    )
+                }));
+            }
             if lacks_a_spare_host(view, &name)? {
                 census.with_one_node += 1;
                 if census.first_with_one_node.len() < NAMED_MAX {
@@ -117,7 +136,16 @@ impl Census {
                 self.with_one_node
             );
         }
-        let finding = if self.with_mx > self.with_one_node {
+        if self.undelivered > 0 {
+            found = format!(
+                "{found}, {} whose primary does not accept its mail",
+                self.undelivered
+            );
+        }
+        let is_usable = self.with_mx > self.with_one_node;
+        let finding = if is_usable && self.unprotected + self.undelivered > 0 {
+            Domains.warning("", found, "see which, and why: holdfast domain list")
+        } else if is_usable {
             Domains.good("", found)
         } else if self.with_one_node > 0 {
             Domains.fault("", found, PUBLISH)
@@ -143,7 +171,8 @@ mod tests {
     fn a_cluster_with_domains_is_ready_only_if_one_of_them_names_a_node() {
         for (with_mx, unprotected, unchecked, expected) in [
             (0, 0, 0, "fault domains: no domain is protected yet"),
-            (1, 9, 0, "good domains: 10 domains, 9 not protected"),
+            (1, 0, 0, "good domains: 1 domain, 0 not protected"),
+            (1, 9, 0, "warning domains: 10 domains, 9 not protected"),
             (0, 1, 0, "fault domains: 1 domain, 1 not protected: no MX"),
             (
                 0,
@@ -163,6 +192,20 @@ mod tests {
             let line = census.protection().to_string();
             assert!(line.starts_with(expected), "{line}");
         }
+    }
+
+    #[test]
+    fn a_primary_that_refuses_real_mail_is_a_warning() {
+        let census = Census {
+            all: 1,
+            with_mx: 1,
+            undelivered: 1,
+            ..Census::default()
+        };
+        let line = census.protection().to_string();
+        let expected =
+            "warning domains: 1 domain, 0 not protected, 1 whose primary does not accept its mail";
+        assert!(line.starts_with(expected), "{line}");
     }
 
     #[test]

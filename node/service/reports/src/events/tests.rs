@@ -425,8 +425,7 @@ fn a_node_that_a_server_refuses_is_named_with_that_server() {
         panic!("{events:?}");
     };
     assert_eq!((&*event.node, &*event.alert), ("n2", "HoldfastNodeBlocked"));
-    let says =
-        "n2 is refused by example.org (554 listed); the other nodes deliver meanwhile. To do: ";
+    let says = "n2 is refused by example.org (554 listed); the other nodes try meanwhile. To do: ";
     assert!(event.text.starts_with(says), "{event:?}");
     assert_eq!(kinds(&listed, &state()), ["node_unblocked"]);
 }

@@ -39,7 +39,7 @@ pub fn finding(node: &NodeStatus, nodes: &[NodeStatus]) -> Option<Finding> {
         others.any(|it| !it.blocked.iter().any(is_there))
     };
     let meanwhile = if node.blocked.iter().all(has_another) {
-        "the other nodes deliver meanwhile"
+        "the other nodes try meanwhile"
     } else {
         "some of these servers take mail from no node"
     };
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(
             what,
             "n2 is refused by a (554 listed), b, c, 1 more server, and cannot reach e (timed out); the other nodes \
-             deliver meanwhile"
+             try meanwhile"
         );
         assert!(
             fix.contains("blocklist") && fix.contains("port 25"),
