@@ -493,6 +493,27 @@ mod tests {
     }
 
     #[test]
+    fn a_filters_refusal_is_recorded_only_after_the_content_and_from_level_10_on() {
+        for (is_for_content, level, expected) in [
+            (true, ANSWER_LOG, true),
+            (false, ANSWER_LOG, false),
+            (true, ANSWER_LOG - 1, false),
+        ] {
+            let refusal = RecipientResult {
+                reply: "550 5.7.1 message content rejected".to_owned(),
+                is_for_content,
+                ..result(0, RcptStatus::Refused, Some(Subject::Message))
+            };
+            let attempt = Attempt {
+                results: vec![refusal],
+                ..Attempt::default()
+            };
+            let recorded = attempt.outcomes(MessageId(1), level, AttemptStatus::Deferred);
+            assert_eq!(recorded[0].is_by_filter, expected);
+        }
+    }
+
+    #[test]
     fn a_refusal_as_spam_is_recorded_as_such_once_the_upgrade_is_finalized() {
         let spam = "550 5.7.1 Message rejected as spam";
         let unknown = "550 5.1.1 No such user";

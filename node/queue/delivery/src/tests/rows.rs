@@ -30,6 +30,7 @@ pub(crate) fn row(seq: u64, to: &[u32]) -> QueueEntry {
         kept_until: None,
         was_refused: false,
         first_answered_at: None,
+        first_codes: String::new(),
     }
 }
 

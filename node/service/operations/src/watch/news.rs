@@ -95,6 +95,9 @@ impl News {
         }
         if !state.problems.is_empty() || !new.raised.is_empty() || known.undelivered > 0 {
             let notify_after = query::policy(view, domain)?.notify_after;
+            if refuses_another_backlog(state, &known) {
+                new.raised.retain(|kind| *kind != EventKind::ServerRefuses);
+            }
             self.of_problems(view, state, notify_after, now, &mut new)?;
             new.events.extend(digest(&known, notify_after, now));
         }
@@ -188,6 +191,18 @@ fn event_of(problem: &Kind) -> Option<EventKind> {
         Kind::IssuerUnused => EventKind::IssuerUnused,
         _ => return None,
     })
+}
+
+/// An earlier alarm, perhaps a false one, must not hide that the server refuses the mail of a later outage.
+fn refuses_another_backlog(state: &DomainState, known: &Announced) -> bool {
+    let ended_at = state
+        .refused_share
+        .as_ref()
+        .and_then(|it| it.backlog_ended_at);
+    let mut causes = state.problems.iter().map(|it| &it.kind);
+    let cause = causes.find(|kind| event_of(kind) == Some(EventKind::ServerRefuses));
+    matches!(cause, Some(Kind::Refused { .. }))
+        && ended_at > Some(Timestamp(known.refusals_told_ms))
 }
 
 /// Whether the problem of this event may still exist, hidden behind another problem.

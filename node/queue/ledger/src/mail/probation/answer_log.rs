@@ -11,11 +11,11 @@ pub use proto::answer_log::{Entry as SenderAnswer, Kind as AnswerKind};
 use super::refusals::{AnswerMemory, Moment};
 use super::rule::LONG_WAIT;
 use super::{is_postmaster, name_hash};
-use crate::AttemptResult;
 use crate::mail::level9;
 use crate::mail::outcome::judge::RefusedRecipient;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer, set_answer};
+use crate::{AttemptResult, reply_codes};
 
 /// The answers about the newest mail stay. So the log of a long backlog is a fair sample of its end.
 const ENTRIES_MAX: usize = 64;
@@ -33,7 +33,7 @@ impl AnswerLog {
         (self != Self::default()).then_some(self.0)
     }
 
-    /// One entry for each sender domain and kind of answer, the oldest mail first. Only the mail of a first MX is
+    /// One entry for each sender domain, hour and kind of answer, the oldest mail first. Only the mail of a first MX is
     /// logged, and mail that has waited for the server.
     pub fn entries(&self) -> &[SenderAnswer] {
         &self.0.entries
@@ -86,18 +86,19 @@ impl AnswerLog {
             first_answered_ms: answer.first_answered_ms,
             answered_ms: at.now.0,
         };
+        // An hour's mail shares an entry. Later mail must not take the entry out of a backlog.
+        let period = |ms: u64| (ms / 3_600_000, ms <= at.returned_at.0);
+        let is_alike = |old: &SenderAnswer| {
+            (old.sender, old.kind, period(old.received_ms))
+                == (new.sender, new.kind, period(new.received_ms))
+        };
         let entries = &mut self.0.entries;
-        // An answer replaces the earlier refusal of the same message.
         entries.retain(|old| {
-            let is_same_message =
-                old.received_ms == new.received_ms && old.kind() != AnswerKind::Accepted;
-            let is_older = old.kind == new.kind && old.received_ms <= new.received_ms;
-            old.sender != new.sender || !is_same_message && !is_older
+            let is_earlier_refusal = (old.sender, old.received_ms) == (new.sender, new.received_ms)
+                && old.kind() != AnswerKind::Accepted;
+            !(is_earlier_refusal || is_alike(old) && old.received_ms <= new.received_ms)
         });
-        if !entries
-            .iter()
-            .any(|old| (old.sender, old.kind) == (new.sender, new.kind))
-        {
+        if !entries.iter().any(is_alike) {
             let position = entries.partition_point(|old| old.received_ms <= new.received_ms);
             entries.insert(position, new);
             entries.drain(..entries.len().saturating_sub(ENTRIES_MAX));
@@ -119,6 +120,7 @@ impl AnswerMemory for AnswerLog {
             let mut before = answer(&rows.queued, outcome.recipient);
             if before.at_ms == 0 {
                 before.first_answered_ms = at.now.0;
+                before.first_codes = reply_codes(&outcome.reply);
             }
             let envelope = &rows.envelope;
             if !outcome.verdict.is_delivered() {

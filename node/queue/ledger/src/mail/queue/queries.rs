@@ -60,6 +60,8 @@ pub struct QueueEntry {
     pub was_refused: bool,
     /// When the primary first answered. `None`: it has not, or did so below feature level 10.
     pub first_answered_at: Option<Timestamp>,
+    /// The reply code and status of that answer, such as `450 4.1.8`.
+    pub first_codes: String,
 }
 
 impl QueueEntry {
@@ -343,6 +345,11 @@ pub(crate) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
             .iter()
             .filter_map(|it| time(it.first_answered_ms))
             .min(),
+        first_codes: row
+            .answers
+            .last()
+            .map(|it| it.first_codes.clone())
+            .unwrap_or_default(),
         seq: tables::seq_of(key)?,
         message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
         round: Round::from_row(&row),

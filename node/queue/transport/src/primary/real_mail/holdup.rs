@@ -36,6 +36,15 @@ pub(super) fn is_refused(row: &QueueEntry) -> bool {
     row.is_refused || row.round.is_open() && row.round.failure() == RoundFailure::Refused
 }
 
+/// Spam waits for days, and meets each trouble of the server. That does not undo what the server has said about it.
+fn behind_server_trouble(row: &QueueEntry) -> Holdup {
+    match DeferralCause::classify(&row.first_codes) {
+        _ if row.was_refused => Holdup::Refused,
+        DeferralCause::Server | DeferralCause::Unexplained => Holdup::Server,
+        cause => Holdup::Deferred(cause),
+    }
+}
+
 impl RealMail<'_> {
     pub(super) fn holdup(&self, row: &QueueEntry, envelope: &Envelope) -> Result<Holdup, KvError> {
         if row.attempts == 0 {
@@ -46,7 +55,7 @@ impl RealMail<'_> {
         }
         let reply = &row.last_reply;
         let Some(about) = Subject::of_recorded(reply, false) else {
-            return Ok(Holdup::Server);
+            return Ok(behind_server_trouble(row));
         };
         // Forwarding breaks SPF only for a sender whose SPF passed here. A 4xx says that the sender's DNS has failed.
         let is_about_sender = about == Subject::Us(Demand::SenderPolicy)
@@ -55,10 +64,10 @@ impl RealMail<'_> {
         Ok(match DeferralCause::classify(reply) {
             _ if is_about_sender => Holdup::Deferred(DeferralCause::Sender),
             _ if matches!(about, Subject::Us(_)) => Holdup::Nodes,
-            DeferralCause::Server if self.is_overtaken(row) => {
+            DeferralCause::Server if !row.was_refused && self.is_overtaken(row) => {
                 Holdup::Deferred(DeferralCause::Unexplained)
             }
-            DeferralCause::Server => Holdup::Server,
+            DeferralCause::Server => behind_server_trouble(row),
             cause => Holdup::Deferred(cause),
         })
     }

@@ -68,9 +68,8 @@ impl WaitingMessage {
     /// Whether it raises no alarm, not even when it expires.
     pub fn is_routine(&self) -> bool {
         match self.holdup {
-            // Spam that is kept for another try stays spam, whatever keeps it from that try.
-            Holdup::Server | Holdup::Nodes => self.row.was_refused && !self.is_real,
-            Holdup::Untried => false,
+            Holdup::Untried | Holdup::Server => false,
+            Holdup::Nodes => self.row.was_refused && !self.is_real,
             Holdup::Deferred(_) if mutant("deferred-spam-is-an-alarm") => false,
             Holdup::Deferred(_) => !self.is_real || mutant("deferred-real-mail-is-routine"),
             Holdup::Refused => true,
@@ -198,7 +197,7 @@ impl<'a> RealMail<'a> {
         Ok(false)
     }
 
-    fn backlogs(&self) -> impl Iterator<Item = Backlog> + '_ {
+    fn backlogs(&self) -> impl DoubleEndedIterator<Item = Backlog> + '_ {
         let at = self.log.changed_at();
         self.outages.iter().copied().chain([Backlog::Change { at }])
     }

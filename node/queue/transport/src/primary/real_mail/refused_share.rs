@@ -8,7 +8,7 @@ use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{AnswerKind, Command, KvError, PROOF_KEPT, SenderAnswer, WhileUp};
 use holdfast_mail::{Timestamp, mutant};
 
-use super::{Backlog, ROWS_MAX, RealMail, holdup};
+use super::{Backlog, ROWS_MAX, RealMail};
 
 /// So many refused sender domains are enough to tell.
 const SENDERS_MIN: usize = 5;
@@ -34,6 +34,8 @@ pub struct RefusedShare {
     pub accepted: usize,
     /// When the first of the refused messages came.
     pub since: Timestamp,
+    /// When the server came back. `None`: the mail is no backlog, or the server is down again.
+    pub backlog_ended_at: Option<Timestamp>,
     /// Makes the ledger retry the mail until it expires. `None`: it does so already.
     pub keep_command: Option<Command>,
 }
@@ -57,12 +59,20 @@ enum Sample {
 impl RealMail<'_> {
     /// `None`: the primary is not refusing real mail, or that mail is delivered or gone.
     pub fn refused_share(&self) -> Result<Option<RefusedShare>, KvError> {
+        if self
+            .log
+            .entries()
+            .iter()
+            .all(|it| it.kind() == AnswerKind::Accepted)
+        {
+            return Ok(None);
+        }
         for sample in self.samples() {
             let Some(share) = self.count(sample) else {
                 continue;
             };
             let is_new = self.log.kept().1 < share.since;
-            if !(is_new && self.is_incomplete(sample)?)
+            if !(is_new && self.awaits_backlog()?)
                 && self.keeps_refused(|row| self.has_row(sample, row))?
             {
                 return Ok(Some(share));
@@ -91,7 +101,7 @@ impl RealMail<'_> {
             .into_iter()
             .chain(sudden);
         let traffic = traffic.filter(|_| !mutant("first-mx-is-not-judged"));
-        self.backlogs().map(Sample::Backlog).chain(traffic)
+        self.backlogs().rev().map(Sample::Backlog).chain(traffic)
     }
 
     /// The share, if the server has refused most of the sample and that is enough to tell.
@@ -107,19 +117,26 @@ impl RealMail<'_> {
         if !accepted.is_empty() && !mutant("refused-content-always-counts") {
             refused.retain(|it| it.kind() == AnswerKind::RefusedRecipient);
         }
-        let senders = BTreeSet::from_iter(refused.iter().map(|it| it.sender)).len();
+        let domains = |entries: &[&SenderAnswer]| {
+            BTreeSet::from_iter(entries.iter().map(|it| it.sender)).len()
+        };
+        let (senders, accepted) = (domains(&refused), domains(&accepted));
         let senders_min = match sample {
             _ if mutant("one-refusal-is-enough") => 1,
             Sample::Traffic { senders_min, .. } => senders_min,
             Sample::Backlog(_) | Sample::Alarm { .. } => SENDERS_MIN,
         };
-        let is_most = senders > accepted.len()
-            && (accepted.is_empty() || !mutant("one-accepted-message-is-enough"));
+        let is_most =
+            senders > accepted && (accepted == 0 || !mutant("one-accepted-message-is-enough"));
         let since = Timestamp(refused.first()?.received_ms);
         (senders >= senders_min && is_most).then(|| RefusedShare {
             refused: senders,
-            accepted: accepted.len(),
+            accepted,
             since,
+            backlog_ended_at: match sample {
+                Sample::Backlog(backlog) => Some(backlog.end()).filter(|end| *end < self.now),
+                _ => None,
+            },
             keep_command: self.keep_command(sample, since),
         })
     }
@@ -168,14 +185,17 @@ impl RealMail<'_> {
     }
 
     /// Whether the server has just come back, and may yet accept the rest of the backlog.
-    fn is_incomplete(&self, sample: Sample) -> Result<bool, KvError> {
-        if !matches!(sample, Sample::Backlog(it) if self.now.since(it.end()) < BACKLOG_AWAITED) {
+    fn awaits_backlog(&self) -> Result<bool, KvError> {
+        let is_awaited = |backlog: Backlog| self.now.since(backlog.end()) < BACKLOG_AWAITED;
+        if !self.backlogs().any(is_awaited) {
             return Ok(false);
         }
         let queued = query::queued(self.view, self.domain, None, ROWS_MAX)?;
+        // Another node may get through where the first one was refused.
+        let is_open = |row: &QueueEntry| !row.is_refused || row.round.is_open();
         Ok(queued
             .iter()
-            .any(|row| !holdup::is_refused(row) && self.has_row(sample, row)))
+            .any(|row| is_open(row) && self.backlog_of(row.message.at()).is_some_and(is_awaited)))
     }
 }
 

@@ -173,6 +173,11 @@ fn a_server_refuses_real_mail_if_it_refuses_most_proven_senders_where_real_mail_
             None,
         ),
         ("down, 9 unknown, +5, up, +600, down, +4, up", Some((9, 0))),
+        // Later mail of the same senders takes nothing out of a backlog.
+        (
+            "down, 1 accepted of-one-domain, 9 filtered, +5, up, +600, down, 1 accepted of-one-domain, +5, up",
+            None,
+        ),
         // A first MX.
         ("first-mx, 5 unknown", Some((5, 0))),
         (

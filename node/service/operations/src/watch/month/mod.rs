@@ -167,7 +167,7 @@ impl Month {
             let spam = Letter::spam(&mut self.dice);
             self.accept(spam, false);
         }
-        self.rules.server_restarts();
+        self.rules.server_restarts(self.ledger.now);
         self.ledger.pass(MINUTE * 4);
         self.ledger.observe(NAME, true);
         self.ledger.pass(Duration::from_secs(1));
@@ -230,8 +230,7 @@ impl Month {
 /// Plays the seeds of one kind of customer.
 fn passes(is_first_mx: bool) {
     let seeds = std::env::var("HOLDFAST_MONTH_SEEDS").map_or(4, |it| it.parse().unwrap());
-    let first = std::env::var("HOLDFAST_MONTH_FIRST").map_or(0, |it| it.parse().unwrap());
-    let seeds = (first..seeds).filter(|seed| Customer::from_seed(*seed).is_first_mx == is_first_mx);
+    let seeds = (0..seeds).filter(|seed| Customer::from_seed(*seed).is_first_mx == is_first_mx);
     let broken = seeds.flat_map(|seed| {
         let rules = Month::play(seed, level::NEWEST).into_iter();
         rules.map(move |rule| format!("seed {seed}: {rule}\n"))

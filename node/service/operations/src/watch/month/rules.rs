@@ -48,6 +48,7 @@ struct Episode {
     /// The words of the states, and the types of the notices.
     alarms: BTreeSet<&'static str>,
     proven_spam: usize,
+    is_stalled: bool,
     back_at: Timestamp,
     fixed_at: Option<Timestamp>,
 }
@@ -59,6 +60,7 @@ pub(super) struct Rules {
     episode: Option<Episode>,
     /// Until then a refused backlog of proven spam may keep the domain yellow.
     spam_looks_real_until: Timestamp,
+    restarted_at: Timestamp,
     /// Mail of a proven sender has ended undelivered since the last digest.
     is_digest_due: bool,
     /// The first breach of each rule.
@@ -102,6 +104,13 @@ impl Rules {
     }
 
     pub(super) fn offered(&mut self, id: MessageId, status: AttemptStatus, now: Timestamp) {
+        // A stall ends with the first delivery. What was refused before that gets a new round.
+        if let Some(episode) = &mut self.episode
+            && status.is_delivered()
+            && std::mem::take(&mut episode.is_stalled)
+        {
+            self.open.values_mut().for_each(|mail| mail.offers = 0);
+        }
         let mail = self.open.get_mut(&id).unwrap();
         if status == AttemptStatus::Deferred {
             return;
@@ -120,7 +129,8 @@ impl Rules {
     }
 
     /// All kept mail is a backlog now, of which the server may accept nothing.
-    pub(super) fn server_restarts(&mut self) {
+    pub(super) fn server_restarts(&mut self, now: Timestamp) {
+        self.restarted_at = now;
         self.open.values_mut().for_each(|it| it.may_be_kept = true);
     }
 
@@ -128,6 +138,7 @@ impl Rules {
         // Spam that is still kept becomes a part of the backlog.
         for mail in self.open.values_mut() {
             (mail.offers, mail.first_offer) = (0, None);
+            mail.may_bounce |= matches!(trouble, Trouble::BrokenFilter | Trouble::UsersVanish);
             mail.may_be_kept |= trouble.refuses_real_mail() || trouble == Trouble::OnlySpamWaits;
         }
         let is_recent_and_proven = |(id, mail): &(&MessageId, &Tracked)| {
@@ -137,6 +148,7 @@ impl Rules {
             trouble,
             alarms: BTreeSet::new(),
             proven_spam: self.open.iter().filter(is_recent_and_proven).count(),
+            is_stalled: trouble == Trouble::DiskFull,
             back_at: now,
             fixed_at: None,
         });
@@ -148,7 +160,7 @@ impl Rules {
         if episode.trouble == Trouble::OnlySpamWaits
             && episode.proven_spam >= PROVEN_SPAM_LOOKS_REAL
         {
-            self.spam_looks_real_until = now.plus(HOUR * (5 * 24 + 1));
+            self.spam_looks_real_until = now.plus(HOUR * (6 * 24 + 1));
         }
     }
 
@@ -251,6 +263,7 @@ impl Rules {
     fn alarm(&mut self, ledger: &TestState, word: &'static str) {
         let mut has_cause =
             ledger.now < self.spam_looks_real_until && matches!(word, "refused" | "server.refuses");
+        has_cause |= word == "waiting" && ledger.now.since(self.restarted_at) < MINUTE * 5;
         let mut trouble = None;
         if let Some(episode) = &mut self.episode {
             episode.alarms.insert(word);
