@@ -7,5 +7,6 @@ mod going_live;
 mod install_page;
 mod one_node;
 mod package;
+mod refused_mail;
 mod stored_data;
 pub(crate) mod upgrade;

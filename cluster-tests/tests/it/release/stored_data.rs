@@ -58,6 +58,12 @@ fn format_5_opens_whole() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
+fn format_6_opens_whole() {
+    apart(|| read(&stored("0.5.0")));
+}
+
+#[test]
 #[ignore = "needs an older binary, which ops/upgrade-from builds"]
 fn what_the_version_before_has_stored_opens_whole() {
     apart(|| {

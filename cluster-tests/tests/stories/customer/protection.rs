@@ -114,8 +114,8 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
         views.show(&sandbox, ("waiting", "yellow"), "1 message queued");
         pass(&sandbox, "20m");
         views.show(&sandbox, ("stalled", "red"), "has accepted no mail for");
-        // The server is replaced by one without users.
-        sandbox.must("n1", &["domain", "restart-probation", DOMAIN]);
+        // One refusal is a problem only for a customer who wants to decide about each.
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--probation", "endless"]);
         primary.has_only(&[]);
         primary.be_ready();
         let [(_, page), _] = &views.pages;
