@@ -304,15 +304,17 @@ fn occasion(kind: EventKind) -> (&'static str, &'static str) {
             domain("The primary has been down for five minutes (`--notify-after`).")
         }
         EventKind::ServerBack => domain("The [outage](states.md#outages) is over."),
-        EventKind::BacklogDelivered => domain("No mail of the outage is queued any more."),
+        EventKind::BacklogDelivered => domain(
+            "The server has answered all mail of the outage. The notice has the numbers, and the mailboxes that it called unknown.",
+        ),
         EventKind::QuotaHigh => domain("The quota is 80 % full."),
         EventKind::QuotaFull => domain("The quota is full."),
         EventKind::MailExpiring => domain("Queued mail expires soon."),
-        EventKind::MailUndelivered => {
-            domain("Mail has expired, or was refused for good. This comes at most once a day.")
-        }
+        EventKind::MailUndelivered => domain(
+            "Mail has expired, or was refused for good. This comes at most once a day, and not for spam of unproven senders alone.",
+        ),
         EventKind::ServerRefuses => domain(
-            "The primary demands something of the nodes, or refuses mail that does not look like spam.",
+            "The primary demands something of the nodes, or refuses most mail of proven senders.",
         ),
         EventKind::DeliveryStalled => domain("The primary is up, but accepts no queued mail."),
         EventKind::Unprotected => domain(
