@@ -333,6 +333,7 @@ impl Stage {
                 let name = self.called(row.message);
                 let QueueEntry {
                     is_refused: _,
+                    is_redelivered: _,
                     first_codes: _,
                     was_refused: _,
                     first_answered_at: _,

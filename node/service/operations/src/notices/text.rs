@@ -82,7 +82,7 @@ pub(crate) fn subject(event: &Event) -> String {
             count(event.undelivered, "message")
         ),
         EventKind::ServerRefuses if event.refused > 0 => {
-            format!("The mail server of {name} refuses most of its mail")
+            format!("The mail server of {name} refuses mail of many proven senders")
         }
         EventKind::ServerRefuses => format!("The mail server of {name} refuses the backup servers"),
         EventKind::DeliveryStalled => format!("Queued mail of {name} is not being delivered"),
@@ -183,14 +183,14 @@ fn paragraphs(event: &Event) -> Vec<String> {
             let senders = match event.refused_senders {
                 0 => String::new(),
                 refused => format!(
-                    " Among senders that SPF or DKIM has proven, it has refused mail of {}, and accepted mail of {}.",
+                    " Since {from}, among senders that SPF or DKIM has proven, it has refused mail of {}, and accepted mail of {}.",
                     count(refused, "domain"),
                     grouped(event.accepted_senders)
                 ),
             };
             format!(
                 "The server has refused {}.{senders} It may have lost its mailboxes, or its filter may be broken. The \
-                 mail is kept, and tried again until it expires. The portal lists it with the server's replies.",
+                 mail is kept, and tried again until it expires.",
                 count(event.refused, "message")
             )
         }

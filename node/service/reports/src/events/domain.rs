@@ -24,6 +24,8 @@ pub(super) struct Domain {
     pub(super) returned: u64,
     /// The last of these bounces is too old for the first pass to report.
     pub(super) was_returned_long_ago: bool,
+    /// No listed message has expired that a person should know of.
+    pub(super) is_expiry_routine: bool,
     /// Finished messages that are listed as not delivered.
     pub(super) listed_undelivered: u64,
     /// Messages that ended without delivery since mail was reported as queued. Either count can be too low.
@@ -65,11 +67,13 @@ impl Domain {
     ) -> Result<Self, KvError> {
         let name = &record.name;
         let finished = query::finished_counts(view, name)?;
-        let waited = |time| state.oldest.filter(|since| at.since(*since) >= time);
+        let oldest = state.oldest.and(state.oldest_at_risk);
+        let waited = |time| oldest.filter(|since| at.since(*since) >= time);
         Ok(Self {
             queued: waited(QUEUED_AFTER),
             is_queued_long: waited(QUEUED_LONG).is_some(),
             messages: query::counts(view, name)?.messages,
+            is_expiry_routine: finished.expired + finished.missed == 0,
             listed_undelivered: State::UNDELIVERED
                 .iter()
                 .map(|it| it.messages(&finished))
@@ -142,7 +146,11 @@ impl Events {
     }
 
     fn of_queue(&mut self, name: &str, was: &Domain, is: &Domain) {
-        let returned = is.returned.saturating_sub(was.returned);
+        let returned = if is.is_expiry_routine {
+            0
+        } else {
+            is.returned.saturating_sub(was.returned)
+        };
         let undelivered = is.undelivered_by_lists.max(is.undelivered_by_effects);
         match (was.queued, is.queued) {
             (None, Some(since)) => {

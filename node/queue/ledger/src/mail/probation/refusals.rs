@@ -179,7 +179,8 @@ impl<M: AnswerMemory> RefusalJudge<M> {
             rows.end(answer, how);
             return Ok(());
         }
-        let is_proven = !pending_dsn::is_unproven(&rows.envelope);
+        let is_proven =
+            !pending_dsn::is_unproven(&rows.envelope) || mutant("unproven-sender-is-told");
         let refused_for = now.since(case.first_refused_at);
         let is_of_recipient = matches!(
             verdict,

@@ -127,9 +127,11 @@ impl<'a> RealMail<'a> {
         let received_at = envelope.received_at;
         let is_expected = self.backlog_of(received_at).is_some()
             || self.is_traffic(received_at, row.first_answered_at.unwrap_or_default());
-        // What customers and the cluster itself have written is real at any time.
-        let is_own =
-            envelope.account.is_some() || envelope.is_submitted() || envelope.is_from_a_node();
+        // What customers or the cluster have written, or a person has redelivered, is real at any time.
+        let is_own = envelope.account.is_some()
+            || envelope.is_submitted()
+            || envelope.is_from_a_node()
+            || row.is_redelivered;
         Ok(Some(WaitingMessage {
             holdup: self.holdup(&row, &envelope)?,
             is_real: is_own || is_expected && envelope.proof() == Proof::Proven,

@@ -20,6 +20,9 @@ const RECENT: Duration = Duration::from_secs(24 * 3600);
 const SUDDEN_SENDERS_MIN: usize = 10;
 const SUDDEN: Duration = Duration::from_secs(2 * 3600);
 
+/// An alarm about refused content lasts while the refused sender domains are so many times the accepted ones.
+const ALARM_LASTS_FACTOR: usize = 3;
+
 /// How long after the server's return the rest of a backlog is awaited. It may be greylisted.
 const BACKLOG_AWAITED: Duration = Duration::from_secs(30 * 60);
 
@@ -113,13 +116,15 @@ impl RealMail<'_> {
             .filter(|it| self.has_entry(sample, it));
         let (accepted, mut refused): (Vec<&SenderAnswer>, Vec<_>) =
             entries.partition(|it| it.kind() == AnswerKind::Accepted);
-        // A filter that lets some mail through works.
-        if !accepted.is_empty() && !mutant("refused-content-always-counts") {
-            refused.retain(|it| it.kind() == AnswerKind::RefusedRecipient);
-        }
         let domains = |entries: &[&SenderAnswer]| {
             BTreeSet::from_iter(entries.iter().map(|it| it.sender)).len()
         };
+        // A filter that lets some mail through works. But a few messages do not end an alarm.
+        let alarm_lasts =
+            self.has_alarm(sample) && domains(&refused) > ALARM_LASTS_FACTOR * domains(&accepted);
+        if !accepted.is_empty() && !alarm_lasts && !mutant("refused-content-always-counts") {
+            refused.retain(|it| it.kind() == AnswerKind::RefusedRecipient);
+        }
         let (senders, accepted) = (domains(&refused), domains(&accepted));
         let senders_min = match sample {
             _ if mutant("one-refusal-is-enough") => 1,
@@ -139,6 +144,16 @@ impl RealMail<'_> {
             },
             keep_command: self.keep_command(sample, since),
         })
+    }
+
+    fn has_alarm(&self, sample: Sample) -> bool {
+        let (since, _) = self.log.kept();
+        since != Timestamp::default()
+            && match sample {
+                Sample::Backlog(backlog) => self.backlog_of(since) == Some(backlog),
+                Sample::Traffic { .. } => false,
+                Sample::Alarm { .. } => true,
+            }
     }
 
     fn keep_command(&self, sample: Sample, since: Timestamp) -> Option<Command> {

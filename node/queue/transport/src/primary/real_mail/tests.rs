@@ -1,5 +1,5 @@
 use holdfast_fixtures::ledger::{TestState, domain, envelope};
-use holdfast_ledger::{AttemptResult, AttemptStatus, PolicyChange};
+use holdfast_ledger::{AttemptResult, AttemptStatus, Disposal, PolicyChange};
 use holdfast_mail::{Address, Authentication, MessageId, ReversePath};
 
 use super::*;
@@ -190,6 +190,8 @@ fn a_server_refuses_real_mail_if_it_refuses_most_proven_senders_where_real_mail_
         ("first-mx, 20 accepted, 10 filtered, +30", Some((10, 0))),
         ("first-mx, 20 accepted, replaced, 5 unknown", Some((5, 0))),
         // The alarm lasts while its mail is kept.
+        ("first-mx, 12 filtered, 3 accepted", Some((12, 3))),
+        ("first-mx, 12 filtered, 4 accepted", None),
         (
             "first-mx, 20 accepted, 10 filtered, +30, +300, +3000",
             Some((10, 0)),
@@ -261,6 +263,31 @@ fn mail_that_a_working_server_defers_is_routine_unless_it_is_real() {
         let found = customer.read(|it| it.expires_quietly(row[0].clone()));
         assert_eq!(found, is_routine, "{steps}");
     }
+}
+
+#[test]
+fn redelivered_mail_is_not_routine_whoever_sent_it() {
+    let mut customer = Customer::after("1 full unproven");
+    let queued = |ledger: &TestState| {
+        query::queued(&ledger.kv, &domain(NAME), None, 1)
+            .unwrap()
+            .remove(0)
+    };
+    let message = queued(&customer.ledger).message;
+    for how in [Disposal::Bounce, Disposal::Redeliver] {
+        customer.ledger.enter(Command::Dispose {
+            domain: domain(NAME),
+            how,
+            queued: true,
+            messages: vec![message],
+            by: "ann".to_owned(),
+            states: Vec::new(),
+        });
+    }
+    customer
+        .ledger
+        .settle(NAME, AttemptStatus::Deferred, "452 4.2.2 Mailbox is full");
+    assert!(!customer.read(|it| it.expires_quietly(queued(&customer.ledger))));
 }
 
 #[test]

@@ -76,7 +76,6 @@ pub fn sentences(
         plan: query::subscription(view, domain)?.as_ref(),
         refuses_real_mail: real_mail.refused_share()?.is_some()
             || query::has_level_9_alarm(view, domain)?,
-        refuses_whole_backlog: real_mail.refuses_whole_backlog()?,
         stored: query::quota_used(view, domain)?,
         lost: query::loss(view, domain)?.map_or(0, |loss| loss.names),
         level: query::level(view)?,
@@ -173,7 +172,6 @@ struct Facts<'a> {
     /// The plan, with its extra steps.
     plan: Option<&'a (String, u32)>,
     refuses_real_mail: bool,
-    refuses_whole_backlog: bool,
     /// What counts against the quota.
     stored: Counts,
     /// Names that the list has lost, and that are still accepted.
@@ -525,11 +523,9 @@ fn refusal(facts: &Facts<'_>) -> String {
         }
         Probation::For(probation) => {
             let (usual, after_outage) = kept_for(probation);
-            let outage = if facts.refuses_whole_backlog {
-                " Mail of the last outage is tried until it expires, because the primary has accepted none of it.".to_owned()
-            } else if after_outage > usual {
+            let outage = if after_outage > usual {
                 format!(
-                    " Mail of an outage is tried until {} after the primary's return.",
+                    " Mail of an outage is tried until {} after the primary's return, or until it expires if the primary accepts none of it.",
                     facts.units.span(after_outage)
                 )
             } else {

@@ -14,7 +14,6 @@ fn a_new_domain_is_told_of_in_words() {
         own: &PolicyChange::default(),
         plan: None,
         refuses_real_mail: false,
-        refuses_whole_backlog: false,
         stored: Counts::default(),
         lost: 0,
         level: level::NEWEST,
@@ -38,7 +37,7 @@ fn a_new_domain_is_told_of_in_words() {
              unless its sender looks forged.",
             "Mail that ends undelivered is kept for 7d, and can be redelivered. Delivered mail is not kept.",
             "Mail that the primary refuses (5xx) is tried again for 1h10m. Then it bounces unless its sender looks forged. Mail of an outage is tried until \
-             1d after the primary's return.",
+             1d after the primary's return, or until it expires if the primary accepts none of it.",
             "Senders are not told that their mail is late, unless the primary refuses the recipient of a proven sender.",
             "Any client may ask for delivery (ETRN, finger). The mail goes to mx.a.example:25 in any case.",
             "Senders are checked by SPF, DKIM and DMARC.",
@@ -230,7 +229,6 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             own: &PolicyChange::default(),
             plan: None,
             refuses_real_mail: false,
-            refuses_whole_backlog: false,
             stored: Counts {
                 messages: 3,
                 bytes: 9,

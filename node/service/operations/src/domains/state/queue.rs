@@ -134,7 +134,7 @@ impl States<'_> {
             || query::has_level_9_alarm(self.view, domain)?
             || mutant("each-refusal-is-an-alarm"))
         {
-            return Ok(share.map(|it| it.since));
+            return Ok(share.map(|it| it.backlog_ended_at.unwrap_or(it.since)));
         }
         let refused = query::refused(self.view, domain, 1)?.pop();
         // All of it may be queued for its next try.

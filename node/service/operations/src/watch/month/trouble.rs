@@ -47,7 +47,7 @@ impl Trouble {
         all
     }
 
-    /// For how many steps the server takes no mail.
+    /// For how many steps the server accepts no mail.
     pub(super) fn outage(self, dice: &mut Dice) -> u32 {
         match self {
             Self::FullMailbox | Self::BrokenFilter | Self::UsersVanish => 0,
