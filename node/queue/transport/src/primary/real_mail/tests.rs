@@ -278,7 +278,7 @@ fn redelivered_mail_is_not_routine_whoever_sent_it() {
         customer.ledger.enter(Command::Dispose {
             domain: domain(NAME),
             how,
-            queued: true,
+            queued: how == Disposal::Bounce,
             messages: vec![message],
             by: "ann".to_owned(),
             states: Vec::new(),
