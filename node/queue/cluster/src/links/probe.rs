@@ -204,6 +204,12 @@ pub(crate) fn answer(replica: &Replica, sender: u64, probe: wire::Probe) -> wire
         ..wire::MemberStatus::default()
     };
     if !probe.rows.is_empty() {
+        // Only the connection for heartbeats has rows. The node's other calls may go to another process.
+        if replica.0.peers.refusals.found_by(sender) {
+            tracing::info!(
+                "no node refuses this process as a clone any more, so it takes part again"
+            );
+        }
         replica.0.links.hear(sender, probe.rows);
         answer.link_rows = all_rows(replica);
     }

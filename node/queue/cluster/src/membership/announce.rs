@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, Reply, level};
-use holdfast_mail::Advised;
+use holdfast_mail::{Advised, mutant};
 use holdfast_system::spawn;
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -35,7 +35,8 @@ const QUORUM_POLL: Duration = Duration::from_millis(50);
 /// How long a node that has just started waits for a quorum before it reports that there is none.
 const QUORUM_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Runs until the ledger and the Raft membership match this node's configuration.
+/// Works until the ledger and the Raft membership match this node's configuration, and again whenever another node
+/// looks for this one in the wrong place.
 pub(crate) async fn run(replica: Replica) {
     let me = replica.me();
     let mut members = replica.0.members.clone();
@@ -61,7 +62,11 @@ pub(crate) async fn run(replica: Replica) {
         match known.map(|known| changes(&known, me)) {
             // This node has not applied its own admission yet.
             None => {}
-            Some(changes) if changes.is_empty() && is_current_in_raft(&replica, me) => return,
+            Some(changes) if changes.is_empty() && is_current_in_raft(&replica, me) => {
+                while !is_missed(&replica) {
+                    replica.0.check_timer.tick_every(RETRY_EVERY).await;
+                }
+            }
             Some(changes) if changes.is_empty() => {}
             Some(_) if !replica.has_quorum() && begun.elapsed() < QUORUM_WAIT_MAX => {}
             Some(changes) => match change_ledger(&replica, me).await.map_err(|why| why.text()) {
@@ -78,6 +83,14 @@ pub(crate) async fn run(replica: Replica) {
         }
         sleep_until(next).await;
     }
+}
+
+/// Whether another node cannot reach this one, or refuses it. That node may have taken the address of a clone.
+fn is_missed(replica: &Replica) -> bool {
+    let (me, table) = (replica.me().id.0, replica.link_table());
+    let is_unreached = table.rows().any(|row| !table.calls(row.node, me));
+    is_unreached && !mutant("address-is-announced-once")
+        || replica.0.peers.refusals.first().is_some()
 }
 
 /// Prefers the ledger's addresses to Raft's, which follow them some seconds later.

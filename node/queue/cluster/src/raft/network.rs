@@ -116,6 +116,8 @@ impl Connection {
     }
 
     fn client_for(&self, purpose: Purpose) -> Result<Client, RPCError<Types>> {
+        let refused = |it: Status| RPCError::Unreachable(Unreachable::from_string(it.message()));
+        self.network.peers.refusals.check().map_err(refused)?;
         let client = self.network.peers.raft(self.target, purpose);
         client.ok_or_else(|| {
             RPCError::Unreachable(Unreachable::from_string(format!(
@@ -131,7 +133,7 @@ impl Connection {
                 "this leader is silent, because its links are bad",
             ))
         } else {
-            Ok(())
+            self.network.peers.refusals.check()
         }
     }
 
@@ -398,10 +400,6 @@ impl Connection {
         option: RPCOption,
         pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        // A node that has just started, or cannot reach the original, does not know a clone. It would elect this one.
-        if self.network.incidents.is_this_a_clone() {
-            return Err(self.failed(&Status::unavailable("this process is refused as a clone")));
-        }
         let request = wire::VoteRequest {
             envelope: self.network.peers.envelope(self.target),
             pre_vote,

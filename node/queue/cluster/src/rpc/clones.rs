@@ -2,12 +2,18 @@
 //!
 //! Each process has a random number. A caller with a new number is usually the node after a restart, and must not wait.
 //! It is a clone only if another process answers at the node's address *after* its first call.
+//!
+//! The nodes may disagree about which of two processes is the clone: one that has just started finds the copy under
+//! the node's name, and the others keep their connections to the original. So a process that *any* node has refused takes
+//! no part in consensus, until that node accepts it again ([`OwnRefusals`]).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_mail::mutant;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tonic::Status;
 
 /// How long after its last answer a process has the exclusive use of the node's identity.
 const ANSWER_TTL: Duration = Duration::from_secs(10);
@@ -81,6 +87,41 @@ impl Clones {
     }
 }
 
+/// The nodes that have refused this process as a clone, each with the time of its last refusal.
+///
+/// Time alone ends no refusal. A node that has become silent may still be in a quorum with the other process.
+#[derive(Default)]
+pub(crate) struct OwnRefusals(Mutex<BTreeMap<u64, Instant>>);
+
+impl OwnRefusals {
+    pub(crate) fn refused_by(&self, node: u64) {
+        self.0.lock().insert(node, Instant::now());
+    }
+
+    /// Records that a node has found this process at its address. Returns whether that ends the last refusal.
+    ///
+    /// A node may have connections to both processes for a while. It then refuses each of them from time to time.
+    pub(crate) fn found_by(&self, node: u64) -> bool {
+        let mut all = self.0.lock();
+        let is_over = all.get(&node).is_some_and(|at| at.elapsed() >= ANSWER_TTL);
+        is_over && all.remove(&node).is_some() && all.is_empty()
+    }
+
+    pub(crate) fn first(&self) -> Option<u64> {
+        self.0.lock().keys().next().copied()
+    }
+
+    /// Whether this process may ask for votes or give them, and send or acknowledge entries.
+    pub(crate) fn check(&self) -> Result<(), Status> {
+        if self.first().is_none() || mutant("refused-clone-is-elected") {
+            return Ok(());
+        }
+        Err(Status::unavailable(
+            "this process is refused as a clone, and takes no part",
+        ))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tokio::time::sleep;
@@ -116,5 +157,20 @@ mod tests {
         assert!((0..=LATE_PROBES_MAX).any(|_| clones.keeps_probing(2, 71)));
         sleep(ANSWER_TTL).await;
         assert!(clones.admits(2, 71));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_process_takes_part_again_when_each_node_that_refused_it_has_found_it() {
+        let refusals = OwnRefusals::default();
+        refusals.refused_by(2);
+        refusals.refused_by(3);
+        assert!(
+            !refusals.found_by(2),
+            "it may have found the other process too"
+        );
+        sleep(3600 * SECOND).await;
+        assert!(!refusals.found_by(4) && !refusals.found_by(3));
+        assert!(refusals.check().is_err());
+        assert!(refusals.found_by(2) && refusals.check().is_ok());
     }
 }

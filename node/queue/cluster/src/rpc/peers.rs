@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use super::addresses::Addresses;
+use super::clones::OwnRefusals;
 use crate::membership::identity::Identity;
 use crate::raft::clock::Clock;
 
@@ -58,6 +59,7 @@ pub(crate) struct Peers {
     runtime: Handle,
     /// A random number that distinguishes this process from others with the same identity. It is never 0.
     pub process: u32,
+    pub refusals: OwnRefusals,
     pub addresses: Addresses,
     pub finder: NodeFinder,
     pub clock: Arc<Clock>,
@@ -69,6 +71,7 @@ impl Peers {
             identity,
             client,
             process: u32::from_be_bytes(holdfast_system::random()).max(1),
+            refusals: OwnRefusals::default(),
             addresses: Addresses::default(),
             channels: Mutex::default(),
             runtime: Handle::current(),

@@ -74,6 +74,14 @@ impl Service {
         Ok(node)
     }
 
+    /// Each call of consensus passes this, because a process that is refused as a clone answers none.
+    fn takes_part(&self) -> Result<(), Status> {
+        if mutant("refused-clone-acknowledges") {
+            return Ok(());
+        }
+        self.replica.peers.refusals.check()
+    }
+
     fn authenticate(
         &self,
         extensions: &Extensions,
@@ -235,6 +243,7 @@ impl wire::raft_server::Raft for Service {
 
     async fn append(&self, request: Request<wire::AppendRequest>) -> Reply<wire::AppendReply> {
         let from = self.sender(&request, |it| &it.envelope).await?;
+        self.takes_part()?;
         let reply = follower::append(&self.replica, (request.into_inner(), from));
         reply.await.map(Response::new)
     }
@@ -251,6 +260,7 @@ impl wire::raft_server::Raft for Service {
             async move {
                 let from = service.check(peer, request.envelope.as_ref())?;
                 service.replica.faults.admit(NodeId(from)).await?;
+                service.takes_part()?;
                 Ok((request, from))
             }
         });
@@ -260,6 +270,7 @@ impl wire::raft_server::Raft for Service {
 
     async fn vote(&self, request: Request<wire::VoteRequest>) -> Reply<wire::VoteReply> {
         self.sender(&request, |it| &it.envelope).await?;
+        self.takes_part()?;
         let request = request.into_inner();
         let own = self.replica.raft.metrics().borrow_watched().vote;
         let rpc = codec::vote_request(&request, own).map_err(broken)?;
@@ -281,6 +292,7 @@ impl wire::raft_server::Raft for Service {
         request: Request<wire::TransferRequest>,
     ) -> Reply<wire::TransferReply> {
         self.sender(&request, |it| &it.envelope).await?;
+        self.takes_part()?;
         let request = request.into_inner();
         let from = codec::some_vote(request.from_leader.as_ref()).map_err(broken)?;
         let last = request.last.as_ref().map(codec::log_id);
@@ -305,6 +317,7 @@ impl wire::raft_server::Raft for Service {
         let early = || Status::invalid_argument("the snapshot ended before it began");
         let head = parts.message().await?.ok_or_else(early)?;
         let from = self.check(peer, head.envelope.as_ref())?;
+        self.takes_part()?;
         self.replica.leader_contact.arrived(from);
         let vote = codec::some_vote(head.vote.as_ref()).map_err(broken)?;
         let ids = head.term_bounds.iter().chain(&head.last);
@@ -312,6 +325,7 @@ impl wire::raft_server::Raft for Service {
         let snapshot = snapshot_transfer::receive(&self.snapshots, from, parts).await?;
         let meta = self.gather_bodies(snapshot.clone(), from).await?;
         follower::check_leader_contact(&self.replica, from)?;
+        self.takes_part()?;
         let snapshot = SnapshotData::Received(snapshot);
         let response = self
             .replica

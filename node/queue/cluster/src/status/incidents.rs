@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use holdfast_cluster_proto::{self as wire, IncidentKind};
 use holdfast_ledger::Member;
+use holdfast_mail::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::membership::name_of;
 use crate::recovery::former;
 use crate::upkeep::comparison;
 use crate::{NodeReport, Replica};
@@ -66,11 +68,6 @@ impl Incidents {
         self.list(IncidentKind::NodeCloned, node, text, CALLER_LISTED);
     }
 
-    /// Whether another node has lately refused this process, because another one answers in its place.
-    pub(crate) fn is_this_a_clone(&self) -> bool {
-        self.has(IncidentKind::NodeCloned, self.me.id.0)
-    }
-
     fn list(&self, kind: IncidentKind, node: u64, text: String, time: Duration) {
         let until = Instant::now() + time;
         self.listed.lock().insert((kind, node), (text, until));
@@ -93,11 +90,25 @@ impl Replica {
         let former = former
             .into_iter()
             .map(|text| incident(IncidentKind::FormerNode, 0, text));
+        let former = former.chain(self.lasting_refusal());
         let mut listed = self.0.incidents.listed.lock();
         listed.retain(|_, (_, until)| Instant::now() < *until);
         let listed =
             (listed.iter()).map(|((kind, node), (text, _))| incident(*kind, *node, text.clone()));
         listed.chain(former).collect()
+    }
+
+    /// Says why this process takes no part, once the node that refused it no longer repeats its reason.
+    fn lasting_refusal(&self) -> Option<wire::Incident> {
+        let me = self.me();
+        let other = name_of(self, NodeId(self.0.peers.refusals.first()?));
+        let text = format!(
+            "{name} takes no part, because {other} has refused it as a clone and has not accepted it since. It resumes \
+             when {other} reaches it. If {other} is lost, make sure that no copy of {name} runs, and restart {name}",
+            name = me.name
+        );
+        let is_listed = self.0.incidents.has(IncidentKind::NodeCloned, me.id.0);
+        (!is_listed).then(|| incident(IncidentKind::NodeCloned, me.id.0, text))
     }
 
     /// How many clones and nodes of the former cluster call this node.

@@ -274,6 +274,7 @@ impl Replica {
                     self.0.phase.removed.send_replace(true);
                 }
                 if status.metadata().contains_key(CLONE) {
+                    self.0.peers.refusals.refused_by(node);
                     self.0
                         .incidents
                         .cloned(self.me().id.0, status.message().to_owned());
