@@ -3,6 +3,8 @@
 //!
 //! The leader watches whether the voters that answer store its entries, and tells the followers. It needs no entry of
 //! its own for that, so a cluster without mail is judged too.
+//!
+//! A leader that has lost its quorum reports a stall as well. The followers that it still reaches cannot tell otherwise.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -44,22 +46,26 @@ impl Replica {
 pub(crate) async fn watch(replica: Replica) {
     // An entry that was not committed yet, and since when it is in the log at least.
     let mut awaited: Option<(u64, Instant)> = None;
+    let mut had_quorum = false;
     loop {
         replica.0.check_timer.tick().await;
         let Some((stored, last)) = progress(&replica) else {
             awaited = None;
             continue;
         };
-        if awaited.is_none_or(|(index, _)| stored >= index) || !replica.has_quorum() {
+        let has_quorum = replica.has_quorum();
+        let is_quorum_new = !std::mem::replace(&mut had_quorum, has_quorum) && has_quorum;
+        let is_forgotten = !has_quorum && mutant("lost-quorum-is-not-passed-on");
+        if awaited.is_none_or(|(index, _)| stored >= index) || is_quorum_new || is_forgotten {
             awaited = (stored < last).then(|| (last, Instant::now()));
         }
         let is_stalled = awaited.is_some_and(|(_, since)| since.elapsed() >= COMMIT_TIME_MAX);
         match (replica.0.stall.set(is_stalled), is_stalled) {
-            (false, true) => tracing::error!(
+            (false, true) if has_quorum => tracing::error!(
                 entry = stored + 1,
                 "entries do not commit, although a quorum answers: no mail is accepted or delivered"
             ),
-            (true, false) if replica.has_quorum() => tracing::info!("entries commit again"),
+            (true, false) if has_quorum => tracing::info!("entries commit again"),
             _ => {}
         }
     }
