@@ -1,8 +1,6 @@
 //! Whole nodes in this process.
 
-mod books;
 mod budget;
-mod simulation;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -47,6 +47,7 @@ use holdfast_context::history::trace_event;
 use holdfast_context::observe::Metrics;
 use holdfast_ledger::query;
 use holdfast_mail::{Address, Domain, Timestamp};
+use holdfast_net::TcpConnection;
 use holdfast_net::accept::{self, ConnectionHandler};
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
 use holdfast_net::dns::Resolver;
@@ -59,7 +60,6 @@ use holdfast_system::ticker::Ticker;
 use holdfast_transport::pickup::PickupRequests;
 use holdfast_transport::smtp_io::server::{Stream, serve};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -300,7 +300,7 @@ impl ConnectionHandler for Port {
         })
     }
 
-    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+    async fn serve(&self, stream: TcpConnection, client: SocketAddr) {
         let shared = &self.shared;
         let client = client.ip();
         let domains = self.primaries.at(client);
@@ -344,7 +344,7 @@ async fn session(
     shared: &Shared,
     options: &Options,
     kind: ListenerKind,
-    stream: TcpStream,
+    stream: TcpConnection,
     client: IpAddr,
     stopped: watch::Receiver<bool>,
 ) {

@@ -10,10 +10,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
+use crate::TcpConnection;
 use crate::connection_limits::ConnectionSlot;
 use crate::listen::Listener;
 use crate::proxy_protocol;
@@ -34,7 +34,7 @@ pub trait ConnectionHandler: Send + Sync + 'static {
     /// The client is refused. It gets these bytes, if there are any, and its connection is closed.
     fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>>;
 
-    fn serve(&self, stream: TcpStream, client: SocketAddr) -> impl Future<Output = ()> + Send;
+    fn serve(&self, stream: TcpConnection, client: SocketAddr) -> impl Future<Output = ()> + Send;
 }
 
 /// Accepts connections until `stop` resolves, and serves each in a task of its own. Returns the connections that are
@@ -73,7 +73,7 @@ pub async fn serve<H: ConnectionHandler>(
 
 async fn serve_proxied<H: ConnectionHandler>(
     handler: Arc<H>,
-    mut stream: TcpStream,
+    mut stream: TcpConnection,
     proxy: SocketAddr,
 ) {
     let header = timeout(PROXY_HEADER_TIME_MAX, proxy_protocol::read(&mut stream)).await;
@@ -104,7 +104,7 @@ pub async fn finish(mut open: JoinSet<()>, time_max: Duration) -> usize {
 
 /// Tells a new client that it is not served. The answer fits into the empty send buffer of the connection, so nothing
 /// waits here. A client that cannot take the answer is gone.
-pub fn refuse(stream: &TcpStream, answer: &[u8]) {
+pub fn refuse(stream: &TcpConnection, answer: &[u8]) {
     let _is_gone = stream.try_write(answer);
 }
 
@@ -117,6 +117,7 @@ fn report(ended: Result<(), JoinError>) {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
     use tokio::sync::oneshot;
     use tokio::task::JoinHandle;
 
@@ -138,7 +139,7 @@ mod tests {
             slot.map_err(|why| format!("no: {why}").into_bytes())
         }
 
-        async fn serve(&self, mut stream: TcpStream, _client: SocketAddr) {
+        async fn serve(&self, mut stream: TcpConnection, _client: SocketAddr) {
             let mut byte = [0];
             while matches!(stream.read(&mut byte).await, Ok(1)) {
                 assert_ne!(byte, *b"!");

@@ -188,7 +188,7 @@ impl Authority {
 }
 
 fn validity(params: &mut CertificateParams, life: Duration) {
-    let now = std::time::SystemTime::now();
+    let now = std::time::UNIX_EPOCH + Duration::from_millis(holdfast_system::now().0);
     params.not_before = (now - BACKDATED).into();
     params.not_after = (now + life).into();
 }

@@ -9,26 +9,41 @@ use holdfast_system::open_files;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
 
-pub fn tcp(address: SocketAddr, limit: Duration) -> BoxFuture<'static, io::Result<TcpStream>> {
+use crate::TcpConnection;
+
+pub fn tcp(address: SocketAddr, limit: Duration) -> BoxFuture<'static, io::Result<TcpConnection>> {
     Box::pin(async move {
-        let stream = tokio::time::timeout(limit, TcpStream::connect(address))
+        tokio::time::timeout(limit, open(address))
             .await
             .map_err(|_| {
                 io::Error::new(
                     io::ErrorKind::TimedOut,
                     format!("no answer from {address} within {limit:?}"),
                 )
-            })??;
-        if !open_files::leave_room(&stream) {
-            return Err(Errno::MFILE.into());
-        }
-        stream.set_nodelay(true)?;
-        Ok(stream)
+            })?
     })
+}
+
+async fn open(address: SocketAddr) -> io::Result<TcpConnection> {
+    #[cfg(any(test, feature = "simulation"))]
+    if let Some(switch) = crate::simulated::switch() {
+        let pipe = switch.connect(address, None).await;
+        return pipe.map(TcpConnection::Simulated);
+    }
+    let stream = TcpStream::connect(address).await?;
+    if !open_files::leave_room(&stream) {
+        return Err(Errno::MFILE.into());
+    }
+    stream.set_nodelay(true)?;
+    Ok(TcpConnection::Socket(stream))
 }
 
 /// The address that a connection to `destination` would come from. `None`: there is no route. No packet is sent.
 pub fn source_address(destination: IpAddr) -> Option<IpAddr> {
+    #[cfg(any(test, feature = "simulation"))]
+    if crate::simulated::switch().is_some() {
+        return crate::simulated::source_address(destination);
+    }
     let any: IpAddr = match destination {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -55,6 +70,10 @@ pub fn source_addresses() -> Vec<IpAddr> {
 /// The host has no address, or no answer comes within `limit`.
 pub fn found(address: &str, limit: Duration) -> BoxFuture<'_, io::Result<Vec<SocketAddr>>> {
     Box::pin(async move {
+        #[cfg(any(test, feature = "simulation"))]
+        if let Some(switch) = crate::simulated::switch() {
+            return switch.zone().find(address);
+        }
         let looking = tokio::time::timeout(limit, tokio::net::lookup_host(address));
         let found: Vec<SocketAddr> = looking
             .await

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use holdfast_mail::NodeId;
 use rustls::server::Acceptor;
-use tokio::net::TcpStream;
 use tokio_rustls::LazyConfigAcceptor;
 
+use crate::TcpConnection;
 use crate::authority;
 use crate::listen::Listener;
 
@@ -28,7 +28,7 @@ pub async fn node_wanted(listener: Option<&Listener>) -> NodeId {
 }
 
 /// The node whose certificate the client expects, if it is a node of a cluster.
-async fn node_named(stream: TcpStream) -> Option<NodeId> {
+async fn node_named(stream: TcpConnection) -> Option<NodeId> {
     let begun = LazyConfigAcceptor::new(Acceptor::default(), stream);
     let begun = begun.await.ok()?;
     let (node, _cluster) = authority::node_of(begun.client_hello().server_name()?)?;

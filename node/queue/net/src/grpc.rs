@@ -81,7 +81,7 @@ struct Unauthenticated {
 
 #[cfg(any(test, feature = "simulation"))]
 impl<S> Conn<S> {
-    pub fn new(stream: S, info: ConnectInfo) -> Self {
+    fn new(stream: S, info: ConnectInfo) -> Self {
         Self {
             stream,
             info,
@@ -158,10 +158,11 @@ pub fn serve(
 ) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
     Box::pin(async move {
         #[cfg(any(test, feature = "simulation"))]
-        if let Some(switch) = crate::simulated::switch() {
-            let mut accepted = switch.listen();
-            let accepted = futures::stream::poll_fn(move |cx| accepted.poll_recv(cx));
-            let accepted = futures::StreamExt::map(accepted, Ok::<_, io::Error>);
+        if let Some(port) = listener.simulated {
+            let accepted = futures::stream::unfold(port, async |port| {
+                let (pipe, client) = port.accept().await;
+                Some((Ok::<_, io::Error>(Conn::new(pipe, client)), port))
+            });
             return router.serve_with_incoming(accepted).await;
         }
         router
@@ -317,6 +318,8 @@ pub fn counted_channel(
     statistics: Statistics,
 ) -> Channel {
     let target = Arc::new((address.to_owned(), name.to_owned()));
+    #[cfg(any(test, feature = "simulation"))]
+    let simulated = (client.clone(), finder.clone());
     let (client, finder) = (client.clone(), finder.clone());
     let connect = tower::service_fn(move |_: Uri| {
         let (target, statistics) = (target.clone(), statistics.clone());
@@ -341,8 +344,13 @@ pub fn counted_channel(
         let address = address.to_owned();
         let endpoint = endpoint.connect_timeout(CONNECT_TIME_MAX);
         return endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-            let connecting = switch.clone().connect(address.clone());
-            async { connecting.await.map(TokioIo::new) }
+            let (switch, address) = (switch.clone(), address.clone());
+            let (client, finder) = simulated.clone();
+            async move {
+                let found = finder.find(&address).await?;
+                let connecting = switch.connect(found[0], client.own_node());
+                connecting.await.map(TokioIo::new)
+            }
         }));
     }
     endpoint.connect_with_connector_lazy(connect)

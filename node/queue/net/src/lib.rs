@@ -29,4 +29,7 @@ pub mod sign_in_limits;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
 pub mod socket_activation;
+mod tcp_connection;
 pub mod tls;
+
+pub use tcp_connection::TcpConnection;

@@ -11,9 +11,10 @@ use futures::future::select_all;
 use holdfast_mail::Network;
 use holdfast_system::open_files;
 use rustix::io::Errno;
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::TcpConnection;
 use crate::between_nodes::small_packets;
 
 /// Connections that the kernel queues while the node is busy. After an outage, about as many senders connect within
@@ -32,11 +33,22 @@ pub struct Listener {
     first: AtomicUsize,
     /// Load balancers, whose connections begin with a header of the PROXY protocol.
     proxies: Vec<Network>,
+    /// In a simulation, this stands in place of the sockets.
+    #[cfg(any(test, feature = "simulation"))]
+    pub(crate) simulated: Option<crate::simulated::ListeningPort>,
 }
 
 impl Listener {
     /// Binds `address`. Port 0 means any free port.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
+        #[cfg(any(test, feature = "simulation"))]
+        if let Some(switch) = crate::simulated::switch() {
+            let simulated = Some(switch.listen(address)?);
+            return Ok(Self {
+                simulated,
+                ..Self::with_sockets(Vec::new())
+            });
+        }
         let socket = bound(address)?;
         socket.listen(BACKLOG)?;
         Self::from_std(socket.into())
@@ -45,11 +57,17 @@ impl Listener {
     /// Uses a socket that already listens.
     pub(crate) fn from_std(socket: std::net::TcpListener) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
-        Ok(Self {
-            sockets: vec![TcpListener::from_std(socket)?],
+        Ok(Self::with_sockets(vec![TcpListener::from_std(socket)?]))
+    }
+
+    fn with_sockets(sockets: Vec<TcpListener>) -> Self {
+        Self {
+            sockets,
             first: AtomicUsize::new(0),
             proxies: Vec::new(),
-        })
+            #[cfg(any(test, feature = "simulation"))]
+            simulated: None,
+        }
     }
 
     /// Combines listeners into one. `None` if there are none.
@@ -78,6 +96,10 @@ impl Listener {
 
     /// The address of the first socket.
     pub fn address(&self) -> io::Result<SocketAddr> {
+        #[cfg(any(test, feature = "simulation"))]
+        if let Some(port) = &self.simulated {
+            return Ok(port.address);
+        }
         let first = self.sockets.first();
         first
             .ok_or_else(|| io::ErrorKind::NotConnected.into())
@@ -97,11 +119,16 @@ impl Listener {
     }
 
     /// The next connection that leaves enough file descriptors for the databases. Other connections are closed.
-    pub async fn accept(&self) -> (TcpStream, SocketAddr) {
+    pub async fn accept(&self) -> (TcpConnection, SocketAddr) {
+        #[cfg(any(test, feature = "simulation"))]
+        if let Some(port) = &self.simulated {
+            let (pipe, client) = port.accept().await;
+            return (TcpConnection::Simulated(pipe), client.address);
+        }
         loop {
             let (stream, peer) = self.accept_always().await;
             if open_files::leave_room(&stream) {
-                return (stream, peer);
+                return (TcpConnection::Socket(stream), peer);
             }
             tracing::info!(%peer, "a connection was closed: this process has too many files and connections open");
         }
@@ -162,7 +189,7 @@ pub fn lacks_ipv6(address: SocketAddr, error: &io::Error) -> bool {
 }
 
 /// The next connection to any of these listeners. Without listeners, it waits for ever.
-pub async fn accept_any<'a>(listeners: impl Iterator<Item = &'a Listener>) -> TcpStream {
+pub async fn accept_any<'a>(listeners: impl Iterator<Item = &'a Listener>) -> TcpConnection {
     let listeners: Vec<_> = listeners
         .map(|listener| Box::pin(listener.accept()))
         .collect();
@@ -171,14 +198,6 @@ pub async fn accept_any<'a>(listeners: impl Iterator<Item = &'a Listener>) -> Tc
     }
     let ((stream, _), ..) = select_all(listeners).await;
     stream
-}
-
-/// Sets `TCP_USER_TIMEOUT`: the connection ends when sent data stays unacknowledged for `limit`.
-///
-/// # Errors
-/// The kernel does not support this. Then the connection ends much later.
-pub fn end_when_silent(stream: &TcpStream, limit: Duration) -> io::Result<()> {
-    SockRef::from(stream).set_tcp_user_timeout(Some(limit))
 }
 
 #[cfg(test)]

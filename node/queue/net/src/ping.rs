@@ -28,6 +28,10 @@ const ECHO_REPLY_V6: u8 = 129;
 /// The request could not be sent: this process lacks the permission, or there is no route.
 pub fn answers(host: IpAddr) -> BoxFuture<'static, io::Result<bool>> {
     Box::pin(async move {
+        #[cfg(any(test, feature = "simulation"))]
+        if let Some(switch) = crate::simulated::switch() {
+            return Ok(switch.answers_ping(host));
+        }
         let (domain, protocol, echo, reply) = match host {
             IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4, ECHO_V4, ECHO_REPLY_V4),
             IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6, ECHO_V6, ECHO_REPLY_V6),

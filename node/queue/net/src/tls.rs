@@ -23,9 +23,9 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
+use crate::TcpConnection;
 use crate::{authority, dns};
 pub use cluster::{ClusterClient, ClusterServer, Credentials, person_client, pinned_client};
 pub(crate) use cluster::{peer_certificate, peer_node};
@@ -188,13 +188,19 @@ impl WebServer {
         self.expires
     }
 
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<server::TlsStream<TcpStream>> {
+    pub async fn accept(
+        &self,
+        stream: TcpConnection,
+    ) -> io::Result<server::TlsStream<TcpConnection>> {
         self.acceptor.accept(stream).await
     }
 }
 
 impl SmtpServer {
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<server::TlsStream<TcpStream>> {
+    pub async fn accept(
+        &self,
+        stream: TcpConnection,
+    ) -> io::Result<server::TlsStream<TcpConnection>> {
         self.0.accept(stream).await
     }
 }
@@ -259,20 +265,20 @@ pub fn is_other_protocol(error: &io::Error) -> bool {
 
 /// Does the TLS handshake on a connection to a primary.
 pub async fn client(
-    stream: TcpStream,
+    stream: TcpConnection,
     name: &str,
     trust: Trust,
-) -> io::Result<client::TlsStream<TcpStream>> {
+) -> io::Result<client::TlsStream<TcpConnection>> {
     client_as(None, stream, name, trust).await
 }
 
 /// Does what [`client()`] does, and presents the certificate of `identity` if the primary asks for one.
 pub fn client_as<'a>(
     identity: Option<&'a Identity>,
-    stream: TcpStream,
+    stream: TcpConnection,
     name: &'a str,
     trust: Trust,
-) -> BoxFuture<'a, io::Result<client::TlsStream<TcpStream>>> {
+) -> BoxFuture<'a, io::Result<client::TlsStream<TcpConnection>>> {
     Box::pin(async move {
         let indicated = server_name(trust.indicated_name().unwrap_or(name))?;
         let verifier = accepting(Accepted::Server(trust, name.to_owned()));
@@ -340,10 +346,10 @@ impl Authorities {
 /// Connects as a client to a server. Its certificate must be from one of `authorities` and valid for `name`, a host
 /// name or an address.
 pub async fn client_of(
-    stream: TcpStream,
+    stream: TcpConnection,
     name: &str,
     authorities: &Authorities,
-) -> io::Result<client::TlsStream<TcpStream>> {
+) -> io::Result<client::TlsStream<TcpConnection>> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?

@@ -143,6 +143,7 @@ impl Flusher {
             Some(queue) => queue.send(done).err().map(|unsent| unsent.0),
             None => Some(done),
         };
+        wake_simulated_flushers();
         // The thread ends before the handle only if a flush has failed.
         if let Some(done) = refused {
             done(Err(io::Error::other(
@@ -155,6 +156,7 @@ impl Flusher {
 impl Drop for Flusher {
     fn drop(&mut self) {
         drop(self.queue.take());
+        wake_simulated_flushers();
         let thread = self.thread.lock().take();
         // A callback may drop the last handle to the store. Then this code runs on the thread itself, which cannot
         // wait for its own end.
@@ -268,10 +270,19 @@ async fn next_write(
                 Err(Empty) if begun.elapsed() >= limit => return Err(RecvTimeoutError::Timeout),
                 Err(Empty) => {}
             }
-            tokio::time::sleep(Duration::from_millis(1 + machine.roll() % 8)).await;
+            let left = limit.saturating_sub(begun.elapsed());
+            let _is_idle = tokio::time::timeout(left, machine.disk_has_work.notified()).await;
+            tokio::time::sleep(Duration::from_millis(machine.roll() % 5)).await;
         }
     }
     waiting.recv_timeout(limit)
+}
+
+fn wake_simulated_flushers() {
+    #[cfg(any(test, feature = "simulation"))]
+    if let Some(machine) = holdfast_system::simulated::here() {
+        machine.disk_has_work.notify_waiters();
+    }
 }
 
 /// In a simulation, takes the time of the simulated disk, which may hang, or fail a flush.

@@ -33,6 +33,15 @@ impl Space {
 
 /// The space on the file system that contains `path`. It may not include a quota.
 pub fn disk_space(path: &Path) -> io::Result<Space> {
+    // A run must not depend on what else is on the real disk.
+    #[cfg(any(test, feature = "simulation"))]
+    if holdfast_system::simulated::is_here() {
+        return Ok(Space {
+            free: 90 << 30,
+            total: 100 << 30,
+            inodes_free: None,
+        });
+    }
     let found = rustix::fs::statvfs(path)?;
     Ok(Space {
         free: found.f_bavail.saturating_mul(found.f_frsize),

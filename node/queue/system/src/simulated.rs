@@ -2,9 +2,10 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use holdfast_mail::Timestamp;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 thread_local! {
@@ -25,6 +26,10 @@ pub struct Machine {
     disk_fails: AtomicBool,
     /// How much longer each flush takes, milliseconds.
     flush_delay: AtomicU64,
+    /// Wakes the flushers, which are tasks here.
+    pub disk_has_work: Notify,
+    /// The newest feature level that the machine's program knows. Zero: the real one.
+    pub pretended_level: AtomicU32,
 }
 
 impl Machine {
@@ -37,6 +42,8 @@ impl Machine {
             rng_state: AtomicU64::new(seed),
             disk_fails: AtomicBool::new(false),
             flush_delay: AtomicU64::new(0),
+            disk_has_work: Notify::new(),
+            pretended_level: AtomicU32::new(0),
         }
     }
 

@@ -12,6 +12,7 @@ use axum::http::{HeaderValue, Request, Response, Uri, header};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use holdfast_mail::ip::ip_scope::is_public;
+use holdfast_net::TcpConnection;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::{Authorities, Identity, Trust};
 use holdfast_net::{connect, tls};
@@ -19,7 +20,6 @@ use holdfast_system::spawn;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 use url::Url;
 
@@ -222,7 +222,7 @@ impl<'a> Addresses<'a> {
     }
 
     /// Connects to the next address that is within the scope, and answers.
-    pub fn connect_next(&mut self) -> BoxFuture<'_, Result<(SocketAddr, TcpStream), Error>> {
+    pub fn connect_next(&mut self) -> BoxFuture<'_, Result<(SocketAddr, TcpConnection), Error>> {
         Box::pin(async move {
             for address in self.left.by_ref() {
                 self.last_error = Some(match self.scope.check(self.host, address.ip()) {

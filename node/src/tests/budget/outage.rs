@@ -11,13 +11,13 @@ use holdfast_cluster::simulation::stage::Stage;
 use holdfast_cluster::{Replica, WanProfile};
 use holdfast_config::Config;
 use holdfast_delivery as delivery;
-use holdfast_fixtures::dns::name_server;
 use holdfast_fixtures::ledger::{domain, local_primary};
 use holdfast_fixtures::node::{TIME_MAX, any_port, around};
 use holdfast_inbound as inbound;
 use holdfast_ledger::{Command, query};
 use holdfast_mail::{MessageId, Network};
 use holdfast_net::dns::{Memory, Resolver};
+use holdfast_net::simulated::ZoneRecord;
 use holdfast_net::{connect, simulated};
 use holdfast_storage::cost::{Access, record};
 use holdfast_transport::primary::other_nodes;
@@ -159,11 +159,10 @@ fn start_delivery(replica: Replica, _: Shared) {
 }
 
 async fn start_inbound(replica: Replica) -> SocketAddr {
-    let zone = vec![
-        ("sender.example", format!("v=spf1 ip4:{CLIENT} -all")),
-        ("_dmarc.sender.example", "v=DMARC1; p=reject".into()),
-    ];
-    let name_server = name_server(zone).await;
+    let zone = simulated::switch().unwrap().zone();
+    let text = |text: &str| [ZoneRecord::Txt(text.to_owned())];
+    zone.set("sender.example", text(&format!("v=spf1 ip4:{CLIENT} -all")));
+    zone.set("_dmarc.sender.example", text("v=DMARC1; p=reject"));
     let cluster = around(replica);
     let config = Config::parse(crate::tests::FILE, Path::new("/n1.toml")).unwrap();
     let clients = ClientSettings::read(&config, None).unwrap();
@@ -171,7 +170,7 @@ async fn start_inbound(replica: Replica) -> SocketAddr {
     let dependencies = inbound::Dependencies {
         cluster,
         pickup_requests: Arc::default(),
-        resolver: Resolver::new(&[name_server], Memory::None).unwrap(),
+        resolver: Resolver::new(&[], Memory::None).unwrap(),
         logins: None,
         metrics: Default::default(),
     };

@@ -10,6 +10,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, Request, header};
 use axum::response::{IntoResponse, Response};
+use holdfast_net::TcpConnection;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
@@ -20,7 +21,6 @@ use holdfast_system::open_files;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
@@ -135,7 +135,7 @@ impl ConnectionHandler for Port {
             })
     }
 
-    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+    async fn serve(&self, stream: TcpConnection, client: SocketAddr) {
         let client = client.ip();
         let Some(connection) = self.connections.enter(client) else {
             return tracing::debug!(%client, "a browser's connection was refused: all others are busy");

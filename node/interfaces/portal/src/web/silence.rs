@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use axum::http::header;
 use axum::response::Response;
-use holdfast_net::listen::end_when_silent;
+use holdfast_net::TcpConnection;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 /// A receive session (`customer/receive.rs`) must end soon after its machine is gone. On a slow line, this is enough
 /// for three attempts.
@@ -35,7 +34,7 @@ impl SilenceLimit {
     }
 
     /// Makes `stream` follow this limit. `socket` finds the socket below its TLS.
-    pub(super) fn apply_to<S>(&self, stream: S, socket: fn(&S) -> &TcpStream) -> Limited<S> {
+    pub(super) fn apply_to<S>(&self, stream: S, socket: fn(&S) -> &TcpConnection) -> Limited<S> {
         Limited {
             stream,
             socket,
@@ -46,7 +45,7 @@ impl SilenceLimit {
 
 pub(super) struct Limited<S> {
     stream: S,
-    socket: fn(&S) -> &TcpStream,
+    socket: fn(&S) -> &TcpConnection,
     limit: SilenceLimit,
 }
 
@@ -77,7 +76,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Limited<S> {
     ) -> Poll<io::Result<usize>> {
         let chosen = self.limit.0.lock().take();
         if let Some(limit) = chosen
-            && let Err(error) = end_when_silent((self.socket)(&self.stream), limit)
+            && let Err(error) = (self.socket)(&self.stream).end_when_silent(limit)
         {
             tracing::debug!("cannot set the TCP timeout for a browser: {error}");
         }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
+use holdfast_mail::mutant;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -41,6 +42,7 @@ impl Peer {
     fn loses_large_packets_to(&self, node: u64) -> bool {
         let mut links = self.fresh_row().into_iter().flat_map(|row| &row.broken);
         links.any(|link| link.to == node && link.lack() == wire::Lack::LargePackets)
+            && !mutant("lost-answer-is-a-busy-link")
     }
 
     /// `is_first_hand`: the node has sent its row itself. A third node may still pass on a row from before that node's

@@ -11,12 +11,20 @@ static PRETENDED: AtomicU32 = AtomicU32::new(0);
 
 /// Makes this process act like an older version that supports only `level`. Only test clusters use this.
 pub fn pretend(level: u32) {
-    PRETENDED.store(level, Ordering::Relaxed);
+    with_pretended(|pretended| pretended.store(level, Ordering::Relaxed));
+}
+
+fn with_pretended<T>(work: impl FnOnce(&AtomicU32) -> T) -> T {
+    #[cfg(any(test, feature = "simulation"))]
+    if let Some(machine) = holdfast_system::simulated::here() {
+        return work(&machine.pretended_level);
+    }
+    work(&PRETENDED)
 }
 
 /// The highest level whose commands this process supports.
 pub(crate) fn known() -> u32 {
-    match PRETENDED.load(Ordering::Relaxed) {
+    match with_pretended(|pretended| pretended.load(Ordering::Relaxed)) {
         0 => level::NEWEST,
         pretended => pretended,
     }

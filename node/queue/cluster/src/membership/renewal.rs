@@ -42,7 +42,7 @@ const RETRY_MAX: Duration = Duration::from_secs(3600);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(replica: Replica) {
-    // A simulation has no TLS, and its time does not match the certificates.
+    // A simulation has no TLS.
     #[cfg(any(test, feature = "simulation"))]
     if holdfast_net::simulated::switch().is_some() {
         return;

@@ -7,19 +7,9 @@ use holdfast_mail::{BodyRef, Domain, MessageId};
 use holdfast_system::spawn;
 use tokio::time::{Instant, sleep};
 
+use super::Shared;
 use super::senders::{DOMAIN, propose};
-use super::{Shared, goes_the_same_way, play};
 use crate::Replica;
-
-#[test]
-fn no_seed_loses_mail() {
-    play(in_a_loop);
-}
-
-#[test]
-fn the_same_seed_goes_the_same_way() {
-    goes_the_same_way(in_a_loop);
-}
 
 pub(super) fn in_a_loop(replica: Replica, history: Shared) {
     spawn(deliver(replica, history));

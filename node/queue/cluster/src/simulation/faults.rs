@@ -1,10 +1,13 @@
-//! The faults of a seed.
+//! The faults of hosts and links, and those that a seed chooses for the three hosts of a `Stage`.
 
 use std::fmt;
 
 use holdfast_system::simulated::mix;
 
-use super::{FAULTS_MS, HOSTS};
+use super::HOSTS;
+
+/// The faults of a seed begin within this many milliseconds.
+const FAULTS_MS: u64 = 40_000;
 
 /// A fault, and its time.
 #[derive(Clone, Debug)]
@@ -16,7 +19,7 @@ pub(super) struct Fault {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub enum Kind {
     /// The host loses its power for this time. `tear`: a part of the pending writes reaches the disk.
     Crash { host: usize, ms: u64, tear: bool },
     /// All hosts lose their power at the same moment.

@@ -25,6 +25,8 @@ pub struct History {
     pub(super) retries: Vec<(NodeId, Mail)>,
     /// The content of the messages that were offered, by their row in the ledger's table of fingerprints.
     rows: BTreeMap<[u8; 2], BTreeSet<Vec<u8>>>,
+    /// The content of the messages that were offered at port 25.
+    offered_by_smtp: Vec<Vec<u8>>,
     /// The messages that were offered so long ago that the ledger no longer recognises them.
     forgotten: BTreeSet<Vec<u8>>,
     /// The first message with each content that the primary accepted.
@@ -78,6 +80,30 @@ impl History {
 
     pub(super) fn a_day_has_passed(&mut self) {
         self.forgotten.extend(self.rows.values().flatten().cloned());
+        self.forgotten.extend(self.offered_by_smtp.drain(..));
+    }
+
+    pub fn offered_by_smtp(&mut self, content: &[u8]) {
+        self.offered_by_smtp.push(content.to_vec());
+    }
+
+    /// Records a `250` to a sender.
+    pub fn acknowledged(&mut self, id: MessageId, content: &[u8]) {
+        self.answered(id, content.to_vec(), Answer::Accepted);
+    }
+
+    /// How many acknowledged messages the primary has not accepted yet.
+    pub fn undelivered(&self) -> usize {
+        let ids = self.accepted.keys();
+        ids.filter(|id| !self.delivered.contains_key(id)).count()
+    }
+
+    pub fn is_recorded_as_delivered(&self, id: MessageId) -> bool {
+        self.settled.contains(&id)
+    }
+
+    pub fn has_broken_rule(&self) -> bool {
+        !self.broken.is_empty()
     }
 
     /// A message that another node did not accept.
@@ -139,7 +165,11 @@ impl History {
                 )
             });
         }
-        for id in self.delivered.keys() {
+        let unsettled = self
+            .delivered
+            .keys()
+            .filter(|id| !self.settled.contains(id));
+        for id in &unsettled.copied().collect::<Vec<_>>() {
             // A host that never had the message cannot show that it was delivered.
             if query::envelope(view, *id).unwrap().is_some() {
                 self.held.insert((host, life, *id));
@@ -149,7 +179,7 @@ impl History {
         }
     }
 
-    pub(super) fn holds(&mut self, holds: bool, what: impl FnOnce() -> String) {
+    pub fn holds(&mut self, holds: bool, what: impl FnOnce() -> String) {
         if !holds {
             self.broken.push(what());
         }

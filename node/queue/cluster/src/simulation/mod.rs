@@ -1,42 +1,31 @@
-//! A cluster of three nodes in one thread. Every random choice comes from a seed, so a seed that fails once fails
-//! again. Then the simulation removes its faults one by one, as long as it still fails. `ops/dev/simulate` runs many
-//! seeds; every test run plays those of `seeds.txt`.
+//! Hosts in one thread, with simulated time, network and disks. Every random choice comes from a seed, so a run that
+//! fails once fails again.
 //!
-//! **Real**: the ledger; everything in this crate; delivery with its leases, queue, connections, records and SMTP to a
-//! primary (`node/src/tests/simulation.rs`); openraft, gRPC and HTTP/2; both RocksDB databases with
-//! their recovery, poisoned directories and durability marks.
+//! This module has the machines, their faults, and the rules that must always hold. Three kinds of test use it:
 //!
-//! **Simulated**: time (each host has its own, which moves a millisecond at a time); the network (delays, late
-//! data, cuts in one or both directions, hosts that disappear); the time and the failure of a flush; random
-//! numbers.
+//! | tests | a host runs |
+//! |---|---|
+//! | the search, `node/src/tests/simulation/` | a whole node; a seed chooses the cluster, its faults and its operator's work |
+//! | the scenarios in `tests/` | consensus and the acceptor |
+//! | `stage.rs` and `undisturbed.rs`, for `node/queue/delivery/src/tests/` | these, and the delivery |
 //!
-//! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are up
-//! to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass, links that are
-//! refused or pass only small packets (all their states: `tests/links.rs`), disks that are set back
-//! (`tests/restored.rs`). Nodes that run but are impaired have a simulation of their own (`stage.rs`,
-//! `node/queue/delivery/src/tests/half_well/`).
+//! **Real**: openraft, gRPC and HTTP/2; both RocksDB databases with their recovery, poisoned directories and durability
+//! marks.
 //!
-//! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; a repeat is recognised; nothing
-//! is delivered again once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log
-//! without its body, unless its message is completed; equal entries lead to equal state; mail moves again after all
-//! faults. With the real delivery, a [`Story`] adds a second customer and its rules: the books balance, and mail
-//! arrives in order (`node/src/tests/books/`). Without a fault, no message waits for a timer (`tests/timers.rs`).
+//! **Simulated**: the wall clock, random bytes and threads that wait for a disk (`node/queue/system`); tokio's clock,
+//! of which each host has its own; sockets and the DNS (`node/queue/net`); the time and the failure of a flush
+//! (`node/queue/storage`).
 //!
-//! The product uses some functions of its surroundings, and the simulation replaces these: `node/queue/system` (wall
-//! clock, random bytes, threads that wait for a disk), tokio's clock, `node/queue/net` (the network), and the waits
-//! of the flusher in `node/queue/storage`.
+//! **Rules** (`history.rs`, `check_rules`): nothing acknowledged is lost or changed; nothing refused is delivered; a
+//! repeat is recognised; nothing is delivered again once its delivery is in the log; only one node has the lease at an
+//! epoch; no entry is in a log without its body, unless its message is completed; equal entries lead to equal state.
 //!
 //! The simulation is weaker than real nodes in these points:
 //!
-//! - No TLS and no SMTP on port 25. Senders call the acceptor, which is below it.
-//! - Half of the runs have a short loop instead of the real delivery (lease, settle). For the real delivery, the
-//!   primary is always up. `node/queue/delivery/src/tests/` has misbehaving primaries, without faults of the cluster.
-//!   Port 25 and primaries are also tested with real processes (`cluster-tests/`).
+//! - No TLS, and no reaction of TCP to loss: a lost packet only comes late.
 //! - RocksDB is in a directory in memory, and a crash is a copy of that directory. A power failure keeps flushed
 //!   data, and sometimes a part of the later writes to the ledger's log. Files that RocksDB's own threads write,
 //!   bodies, snapshots and durability marks survive unchanged. So a sync that RocksDB forgets is not noticed.
-//! - At most one disk of three fails, because data that two disks lose together is lost.
-//! - The members do not change. Only odd seeds delete logs so soon that snapshots are sent.
 //! - RocksDB's own threads use the machine's clock. Nothing in the trace depends on them.
 
 mod control;
@@ -47,7 +36,6 @@ mod history;
 pub(crate) mod host;
 #[cfg(test)]
 mod quiet;
-mod seeds;
 mod senders;
 pub mod stage;
 pub(crate) mod template;
@@ -55,6 +43,7 @@ pub(crate) mod template;
 mod tests;
 pub mod undisturbed;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,24 +51,28 @@ use holdfast_ledger::query;
 use holdfast_mail::{Domain, MessageId};
 use holdfast_net::simulated::Switch;
 use holdfast_system::simulated::{enter, mix};
-use holdfast_system::spawn;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::raft::divergence;
-use crate::{Options, Replica, StateHash, WanProfile};
-use faults::{Fault, Kind};
+use crate::{Replica, StateHash, WanProfile};
+use faults::Kind;
+pub use faults::Kind as HostFault;
 pub use history::{History, Shared, Story};
-use host::{Host, copy, listener, machine, options, scratch, step, wal};
-pub use seeds::{goes_the_same_way, play};
-use senders::{DOMAIN, send, send_late};
-pub use senders::{MAILBOXES, mailbox};
+pub use host::{Boot, Program, scratch};
+use host::{Host, bare_replica, copy, machine, step, wal};
+pub use senders::{DOMAIN, MAILBOXES, mailbox};
+use senders::{send, send_late};
 use template::Template;
 
 const HOSTS: usize = 3;
 
-/// Faults happen during this many simulated milliseconds. After that, the cluster works without faults for as long.
-const FAULTS_MS: u64 = 40_000;
-const CALM_MS: u64 = 60_000;
+/// A process that has ended is started again after this time, as by systemd.
+const RESTART_MS: u64 = 500;
+
+/// The rules are checked so often, on each state that has changed. Those that read much are checked less often.
+const CHECK_EVERY_MS: u64 = 50;
+const BODIES_EVERY_MS: u64 = 1_000;
+const HASH_EVERY_MS: u64 = 5_000;
 
 /// The time on the wall clock when a run begins.
 const BEGIN: u64 = 1_800_000_000_000;
@@ -98,120 +91,102 @@ fn snapshot_every(seed: u64) -> u64 {
 pub(crate) type Deliverer = fn(Replica, Shared);
 
 /// The result of a run.
-struct Run {
-    trace: String,
-    simulated: Duration,
-    accepted: usize,
-    delivered: usize,
+pub struct Run {
+    /// A hash of all packets, starts, crashes and log positions with their times.
+    pub trace: String,
+    pub simulated: Duration,
+    pub accepted: usize,
+    pub delivered: usize,
     /// The number of installed snapshots.
-    installed: u64,
-    broken: Vec<String>,
+    pub installed: u64,
+    pub broken: Vec<String>,
 }
 
-struct Simulation {
+pub struct Simulation {
     seed: u64,
     now: u64,
+    /// Packets arrive between two steps, so longer steps are faster and coarser. This divides [`CHECK_EVERY_MS`].
+    step_ms: u64,
     /// The milliseconds that have passed while all hosts were off, beyond the simulated ones.
     skipped: u64,
     dir: tempfile::TempDir,
     switch: Switch,
     hosts: Vec<Host>,
     history: Shared,
-    deliverer: Deliverer,
+    program: Program,
     /// The time-outs of hosts that start from now on.
     profile: WanProfile,
-}
-
-fn run(template: &Template, seed: u64, faults: &[Fault], deliverer: Deliverer) -> Run {
-    let mut simulation = Simulation::begin(template, seed, deliverer);
-    let mut healing = 0;
-    let mut next = faults.iter().peekable();
-    while simulation.now < FAULTS_MS + CALM_MS {
-        while let Some(fault) = next.next_if(|fault| fault.at <= simulation.now) {
-            healing = healing.max(simulation.strike(fault.kind));
-        }
-        if simulation.now == healing.min(FAULTS_MS) {
-            simulation.switch.heal();
-        }
-        if simulation.now == FAULTS_MS + CALM_MS / 2 {
-            simulation.history.lock().calm = true;
-        }
-        simulation.step();
-        if !simulation.history.lock().broken.is_empty() {
-            break;
-        }
-    }
-    simulation.end()
+    /// The hosts whose process has ended by itself, with its reason.
+    exits: Vec<(usize, String)>,
 }
 
 impl Simulation {
-    /// The hosts before their start.
-    fn begin(template: &Template, seed: u64, deliverer: Deliverer) -> Self {
-        let dir = scratch();
-        copy(template.dir.path(), dir.path());
-        let switch = Switch::install(seed);
-        let hosts = template
-            .identities
-            .iter()
-            .enumerate()
-            .map(|(host, identity)| {
-                switch.host(host, (identity.node_id, identity.cluster_id));
-                Host {
-                    dir: dir.path().join(host.to_string()),
-                    life: 0,
-                    running: None,
-                    replica: Arc::default(),
-                    fatal: Arc::default(),
-                    up_at: 0,
-                    paused_until: 0,
-                    spoiled: 0,
-                    stepped: 0,
-                    lost: false,
-                }
-            });
-        let hosts = hosts.collect();
+    /// A simulation without hosts. Their disks are folders below `folder`.
+    pub fn new(seed: u64, folder: &Path, step_ms: u64, program: Program) -> Self {
+        assert!(CHECK_EVERY_MS.is_multiple_of(step_ms));
         Self {
             seed,
             now: 0,
+            step_ms,
             skipped: 0,
-            dir,
-            switch,
-            hosts,
+            dir: tempfile::tempdir_in(folder).unwrap(),
+            switch: Switch::install(seed),
+            hosts: Vec::new(),
             history: Arc::default(),
-            deliverer,
+            program,
             profile: WanProfile::Lan,
+            exits: Vec::new(),
         }
     }
 
-    fn step(&mut self) {
-        self.now += 1;
-        self.switch.tick();
+    /// The replicas of a template, before their start.
+    fn begin(template: &Template, seed: u64, deliverer: Deliverer) -> Self {
+        let program = bare_replica(snapshot_every(seed), deliverer);
+        let mut simulation = Self::new(seed, &host::scratch_root(), 1, program);
+        copy(template.dir.path(), simulation.dir.path());
+        for _ in &template.identities {
+            let host = simulation.add_host();
+            simulation.power_on(host);
+        }
+        simulation
+    }
+
+    pub fn step(&mut self) {
+        self.now += self.step_ms;
+        self.switch.advance(self.step_ms);
         for host in 0..self.hosts.len() {
-            let at = &self.hosts[host];
-            let failed = at.fatal.lock().take();
-            if let Some(why) = failed {
-                tracing::info!(host, "{why}");
-                let has_diverged = divergence::mark(&at.dir).unwrap().is_some();
-                self.history
-                    .lock()
-                    .holds(!has_diverged, || format!("host {host}: {why}"));
-                self.crash(host, 500, false);
+            let exit = self.hosts[host].exit.lock().take();
+            if let Some(why) = exit {
+                self.end_process(host, why);
             }
             let at = &self.hosts[host];
-            if at.running.is_none() && !at.lost && at.up_at <= self.now {
+            if at.running.is_none() && !at.stays_off && at.up_at <= self.now {
                 self.start(host);
             }
             let at = &mut self.hosts[host];
             if let Some(running) = &at.running
                 && at.paused_until <= self.now
             {
-                step(running, self.now - at.stepped - 1);
+                step(running, self.now - at.stepped - self.step_ms, self.step_ms);
                 at.stepped = self.now;
             }
         }
-        if self.now.is_multiple_of(50) {
+        if self.now.is_multiple_of(CHECK_EVERY_MS) {
             self.check_rules();
         }
+    }
+
+    fn end_process(&mut self, host: usize, why: String) {
+        tracing::info!(host, "{why}");
+        self.crash(host, RESTART_MS, false);
+        let at = &mut self.hosts[host];
+        let has_diverged = divergence::mark(&at.dir).unwrap().is_some();
+        self.history
+            .lock()
+            .holds(!has_diverged, || format!("host {host}: {why}"));
+        let is_poisoned = |part| at.dir.join(part).join("POISONED").exists();
+        at.stays_off |= is_poisoned("ledger") || is_poisoned("bodies");
+        self.exits.push((host, why));
     }
 
     /// Checks the rules that must always hold.
@@ -230,14 +205,19 @@ impl Simulation {
                 let applied = metrics.last_applied.map_or(0, |id| id.index);
                 (metrics.current_term, metrics.state.is_leader(), applied)
             };
-            history.sees(number, host.life, &replica.view());
+            let state = (host.life, applied, history.delivered.len());
+            if host.last_seen.replace(state) != state {
+                history.sees(number, host.life, &replica.view());
+            }
             let me = replica.me().id.0;
             self.switch.note(&[1, me, term, u64::from(leads), applied]);
-            if self.now.is_multiple_of(1000) {
+            if self.now.is_multiple_of(BODIES_EVERY_MS) {
                 let missing = self.missing_bodies(&replica, &history);
                 history.holds(missing <= host.spoiled, || {
                     format!("node {me} has entries and not the {missing} bodies that they need")
                 });
+            }
+            if self.now.is_multiple_of(HASH_EVERY_MS) {
                 let hash = StateHash::compute(&replica.view()).unwrap();
                 let first = *history.hashes.entry(hash.applied).or_insert(hash.hash);
                 history.holds(first == hash.hash, || {
@@ -273,50 +253,23 @@ impl Simulation {
         at.life += 1;
         let seed = mix(self.seed ^ (host as u64) << 32 ^ at.life << 48);
         let (runtime, machine) = machine(host, BEGIN + self.now + self.skipped, seed);
-        let options = Options {
-            profile: self.profile,
-            ..options(host, &at.dir, snapshot_every(self.seed), &at.fatal)
-        };
-        let slot = at.replica.clone();
-        let fatal = at.fatal.clone();
-        let history = self.history.clone();
-        let deliverer = self.deliverer;
         self.switch.up(host);
         self.switch.note(&[2, host as u64]);
         enter(Some(machine.clone()));
-        let stores = {
-            let _inside = runtime.enter();
-            crate::reopen(&options)
-        };
-        match stores {
-            Ok(Some(stores)) => {
-                runtime.spawn(async move {
-                    match crate::start(options, stores, listener(), None).await {
-                        Ok(replica) => {
-                            *slot.lock() = Some(replica.clone());
-                            spawn(send(replica.clone(), history.clone()));
-                            deliverer(replica, history);
-                        }
-                        Err(error) => {
-                            fatal.lock().get_or_insert(error.to_string());
-                        }
-                    }
-                });
-                at.running = Some((runtime, machine));
-                at.stepped = self.now - 1;
-                at.paused_until = 0;
-            }
-            Ok(None) => panic!("an identity is gone"),
-            Err(error) => {
-                let failed = at.dir.join("ledger/POISONED").exists()
-                    || at.dir.join("bodies/POISONED").exists();
-                self.history.lock().holds(failed, || {
-                    format!("host {host} does not start again: {error}")
-                });
-                at.lost = true;
-            }
-        }
+        let inside = runtime.enter();
+        (self.program)(Boot {
+            host,
+            dir: at.dir.clone(),
+            history: self.history.clone(),
+            profile: self.profile,
+            replica: at.replica.clone(),
+            exit: at.exit.clone(),
+        });
+        drop(inside);
         enter(None);
+        at.running = Some((runtime, machine));
+        at.stepped = self.now - self.step_ms;
+        at.paused_until = 0;
     }
 
     fn crash(&mut self, host: usize, ms: u64, tear: bool) {
@@ -339,6 +292,7 @@ impl Simulation {
             }
         }
         drop(runtime);
+        at.exit.lock().take();
         let _left = std::fs::remove_dir_all(&at.dir);
         at.dir = next;
         at.up_at = self.now + ms;
@@ -347,7 +301,7 @@ impl Simulation {
     }
 
     /// Causes a fault. Returns when it ends.
-    fn strike(&mut self, kind: Kind) -> u64 {
+    pub fn strike(&mut self, kind: Kind) -> u64 {
         let now = self.now;
         match kind {
             Kind::Crash { host, ms, tear } => self.crash(host, ms, tear),
@@ -358,8 +312,7 @@ impl Simulation {
             }
             Kind::DaysPass { ms, hours } => {
                 self.strike(Kind::Blackout { ms });
-                self.skipped += hours * 3_600_000;
-                self.history.lock().a_day_has_passed();
+                self.skip_hours(hours);
             }
             Kind::Isolate { host, ms } => {
                 for other in (0..self.hosts.len()).filter(|other| *other != host) {
@@ -414,7 +367,7 @@ impl Simulation {
     }
 
     /// Checks the rules that must hold after a time without faults.
-    fn end(mut self) -> Run {
+    pub fn end(mut self) -> Run {
         let mut history = std::mem::take(&mut *self.history.lock());
         let whole = history.broken.is_empty();
         let lost: Vec<MessageId> = history

@@ -12,7 +12,8 @@ use super::history::{Answer, Shared};
 use crate::acceptor::{Draft, Outcome, Sender, fingerprint};
 use crate::{ProposeError, Replica};
 
-pub(super) const DOMAIN: &str = "b.example";
+/// The domain whose mail the rules follow.
+pub const DOMAIN: &str = "b.example";
 
 /// The number of mailboxes that senders write to.
 pub const MAILBOXES: u64 = 8;

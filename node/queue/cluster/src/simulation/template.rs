@@ -17,7 +17,7 @@ use super::{BEGIN, HOSTS};
 use crate::{Identity, Replica, membership};
 
 /// The data of the nodes, as after a crash.
-pub(super) struct Template {
+pub(crate) struct Template {
     pub(super) dir: tempfile::TempDir,
     pub(super) identities: Vec<Identity>,
 }
@@ -40,12 +40,10 @@ pub(super) fn template_of(count: usize) -> Template {
         let options = options(host, &dir, crate::SNAPSHOT_EVERY, &fatal);
         let identities = identities.clone();
         let replicas = replicas.clone();
-        let switch = switch.clone();
         enter(Some(machine.clone()));
         let made = runtime.spawn(async move {
             if host == 0 {
                 let (identity, bootstrap) = crate::found(&member(0, NodeId(1))).unwrap();
-                switch.host(0, (identity.node_id, identity.cluster_id));
                 identities.lock().push(identity.clone());
                 let stores = crate::create(&options, identity).await.unwrap();
                 let replica = crate::start(options, stores, listener(), Some(bootstrap))
@@ -53,7 +51,6 @@ pub(super) fn template_of(count: usize) -> Template {
                     .unwrap();
                 for other in 1..count {
                     let identity = admit(&replica, other).await;
-                    switch.host(other, (identity.node_id, identity.cluster_id));
                     identities.lock().push(identity);
                 }
                 propose(&replica, set_domain(DOMAIN)).await.unwrap();
@@ -85,8 +82,8 @@ pub(super) fn template_of(count: usize) -> Template {
             fatal.lock()
         );
         left -= 1;
-        switch.tick();
-        hosts.iter().for_each(|host| step(host, 0));
+        switch.advance(1);
+        hosts.iter().for_each(|host| step(host, 0, 1));
     }
     for replica in replicas.lock().drain(..) {
         replica.0.store.write_out();

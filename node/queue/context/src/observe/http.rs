@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use holdfast_net::TcpConnection;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
@@ -13,7 +14,6 @@ use holdfast_net::listen::Listener;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 /// Connections at a time: collectors, load balancers and the probes of an orchestrator.
@@ -46,7 +46,7 @@ impl ConnectionHandler for Port {
         })
     }
 
-    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+    async fn serve(&self, stream: TcpConnection, client: SocketAddr) {
         let service = TowerToHyperService::new(self.router.clone());
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use holdfast_fixtures::node::{self, TIME_MAX};
 use holdfast_fixtures::primary::{Heard, Session};
 use holdfast_ledger::{ClientInfo, Route};
+use holdfast_net::TcpConnection;
 use holdfast_net::listen::Listener;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ async fn primary(listener: Listener, messages: mpsc::UnboundedSender<Ipv4Addr>) 
 }
 
 async fn serve(
-    stream: &mut TcpStream,
+    stream: &mut TcpConnection,
     others: usize,
     messages: &mpsc::UnboundedSender<Ipv4Addr>,
 ) -> io::Result<()> {

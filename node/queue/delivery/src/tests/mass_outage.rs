@@ -9,8 +9,8 @@ use holdfast_fixtures::node::{self, TIME_MAX, until};
 use holdfast_fixtures::primary::Session;
 use holdfast_ledger::{Command, Route, query};
 use holdfast_mail::Domain;
+use holdfast_net::TcpConnection;
 use holdfast_transport::primary::health;
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -90,7 +90,7 @@ impl Provider {
     }
 }
 
-async fn accept_all(stream: TcpStream) -> std::io::Result<()> {
+async fn accept_all(stream: TcpConnection) -> std::io::Result<()> {
     let mut session = Session::greet(stream).await?;
     loop {
         session.message().await?;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use holdfast_fixtures::node::{self, TIME_MAX};
 use holdfast_fixtures::primary::{Heard, Session};
 use holdfast_ledger::Route;
+use holdfast_net::TcpConnection;
 use holdfast_net::listen::Listener;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -43,7 +43,7 @@ async fn primary(listener: Listener, script: Script, messages: mpsc::UnboundedSe
 }
 
 async fn serve(
-    stream: TcpStream,
+    stream: TcpConnection,
     next: impl Fn() -> Treatment,
     messages: mpsc::UnboundedSender<usize>,
 ) -> io::Result<()> {

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
+use holdfast_net::TcpConnection;
 use holdfast_net::connect;
 use holdfast_net::dns::Resolver;
 use holdfast_smtp::client::HostName;
 use holdfast_transport::http_client::exchange;
 use holdfast_transport::primary::original_client;
 use serde::Deserialize;
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -130,7 +130,7 @@ impl Rspamd {
         read(answer.body(), &names.confirmed)
     }
 
-    async fn connect(&self) -> io::Result<TcpStream> {
+    async fn connect(&self) -> io::Result<TcpConnection> {
         let mut last = io::Error::from(io::ErrorKind::NotFound);
         for address in connect::found(&self.address, self.answer_time_max).await? {
             match connect::tcp(address, self.answer_time_max).await {

@@ -41,7 +41,7 @@ async fn rspamd() -> (String, Arc<Mutex<String>>) {
 }
 
 /// Reads and answers one question.
-async fn question(stream: TcpStream) -> String {
+async fn question(stream: TcpConnection) -> String {
     let mut stream = BufReader::new(stream);
     let mut asked = String::new();
     let mut length = 0;

@@ -162,7 +162,7 @@ fn dependencies(cluster: &Cluster, name_servers: &[SocketAddr]) -> Dependencies 
     }
 }
 
-struct Client(TcpStream);
+struct Client(TcpConnection);
 
 impl Client {
     async fn connect(address: SocketAddr) -> Self {

@@ -32,7 +32,7 @@ mod tests {
         let algorithm = |stream: &TcpStream| SockRef::from(stream).tcp_congestion().unwrap();
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let ours = TcpStream::connect(listener.address().unwrap());
-        let (ours, (theirs, _)) = (ours.await.unwrap(), listener.accept().await);
+        let (ours, (theirs, _)) = (ours.await.unwrap(), listener.accept_always().await);
         for stream in [&ours, &theirs] {
             SockRef::from(stream).set_tcp_congestion(b"reno").unwrap();
         }

@@ -40,9 +40,15 @@ enum AttemptFailure {
     Handshake(io::Error),
 }
 
-/// Opens a TCP connection to the first address that accepts one.
-pub fn connect(addresses: &[SocketAddr]) -> BoxFuture<'_, Result<TcpStream, NoConnection>> {
-    Box::pin(connect_with(addresses, |stream| future::ready(Ok(stream))))
+/// Tests whether any of the addresses accepts a TCP connection.
+pub fn connect(addresses: &[SocketAddr]) -> BoxFuture<'_, Result<(), NoConnection>> {
+    #[cfg(any(test, feature = "simulation"))]
+    if let (Some(_), Some(&address)) = (crate::simulated::switch(), addresses.first()) {
+        let failed = move |error| NoConnection(vec![(address, AttemptFailure::Tcp(error))]);
+        let connecting = crate::connect::tcp(address, CONNECT_TIME_MAX);
+        return Box::pin(async move { connecting.await.map(drop).map_err(failed) });
+    }
+    Box::pin(connect_with(addresses, |_| future::ready(Ok(()))))
 }
 
 /// Returns the first connection on which `handshake` succeeds.

@@ -57,7 +57,7 @@ mod tests {
     async fn a_caller_limits_both_directions() {
         let (listener, address) = listener();
         let stream = connect(address).await.unwrap();
-        assert!(is_limited(&stream) && is_limited(&listener.accept().await.0));
+        assert!(is_limited(&stream) && is_limited(&listener.accept_always().await.0));
         assert!(!is_limited(&TcpStream::connect(address).await.unwrap()));
     }
 
@@ -73,7 +73,7 @@ mod tests {
         );
         tower::ServiceExt::ready(&mut channel).await.unwrap();
         let _request = tower::Service::call(&mut channel, Default::default());
-        let accepted = timeout(Duration::from_secs(60), listener.accept()).await;
+        let accepted = timeout(Duration::from_secs(60), listener.accept_always()).await;
         assert!(is_limited(&accepted.unwrap().0));
     }
 

@@ -90,6 +90,12 @@ impl Resolver {
     /// Asks `servers`. If there are none, asks the name servers in `/etc/resolv.conf`, which is read again when it
     /// changes.
     pub fn new(servers: &[SocketAddr], memory: Memory) -> io::Result<Self> {
+        // The simulation answers in place of any server. The library's cache would expire by the real clock.
+        #[cfg(any(test, feature = "simulation"))]
+        let (servers, memory) = match crate::simulated::switch() {
+            Some(_) => (&[crate::simulated::NAME_SERVER][..], Memory::None),
+            None => (servers, memory),
+        };
         if servers.is_empty() {
             return Self::of_machine(
                 Files {

@@ -211,8 +211,7 @@ impl Server {
     async fn ask(self: Arc<Self>, request: DnsRequest) -> Outcome {
         let is_for_root = request.queries.iter().all(|query| query.name.is_root());
         let shows_validation = is_for_root && request.options().edns_set_dnssec_ok;
-        let outcome = self.pool.send(request).next().await;
-        let outcome = outcome.unwrap_or(Err(NetError::Timeout));
+        let outcome = self.exchange(request).await;
         let is_silent = matches!(outcome, Err(NetError::Timeout));
         self.is_silent.store(is_silent, Ordering::Relaxed);
         if let Ok(response) = &outcome {
@@ -231,6 +230,15 @@ impl Server {
             self.is_late.store(false, Ordering::Relaxed);
         }
         outcome
+    }
+
+    async fn exchange(&self, request: DnsRequest) -> Outcome {
+        #[cfg(any(test, feature = "simulation"))]
+        if let Some(switch) = crate::simulated::switch() {
+            return switch.zone().answer(&request).await;
+        }
+        let outcome = self.pool.send(request).next().await;
+        outcome.unwrap_or(Err(NetError::Timeout))
     }
 
     async fn is_validating(self: Arc<Self>) -> bool {

@@ -177,6 +177,17 @@ impl ClusterClient {
         self.0.load_full()
     }
 
+    /// The node in the certificate that this client presents.
+    #[cfg(any(test, feature = "simulation"))]
+    pub(crate) fn own_node(&self) -> Option<(NodeId, [u8; 16])> {
+        let schemes = [rustls::SignatureScheme::ECDSA_NISTP256_SHA256];
+        let own = self
+            .config()
+            .client_auth_cert_resolver
+            .resolve(&[], &schemes)?;
+        authority::named_node(own.cert.first()?)
+    }
+
     /// The present settings, for a full handshake as after a restart. A resumed session verifies no certificate.
     #[must_use]
     pub fn without_resumption(&self) -> Self {

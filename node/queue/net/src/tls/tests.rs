@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use holdfast_mail::NodeId;
+use tokio::net::TcpStream;
 
 use super::*;
 use crate::authority::Authority;
@@ -147,7 +148,13 @@ async fn a_primary_that_asks_for_a_certificate_gets_ours() {
         };
         let connects = async {
             let stream = TcpStream::connect(address).await.unwrap();
-            client_as(identity, stream, "mail.example", Trust::Anyone).await
+            client_as(
+                identity,
+                TcpConnection::Socket(stream),
+                "mail.example",
+                Trust::Anyone,
+            )
+            .await
         };
         let (accepted, _connection) = tokio::join!(accepts, connects);
         assert_eq!(accepted, is_known);

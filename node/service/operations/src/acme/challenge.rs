@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::acme::is_acme_token;
 use holdfast_ledger::{KvError, query};
+use holdfast_net::TcpConnection;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
@@ -19,7 +20,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -80,7 +80,7 @@ impl ConnectionHandler for Port {
         entered.map_err(|_| Vec::new())
     }
 
-    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+    async fn serve(&self, stream: TcpConnection, client: SocketAddr) {
         serve(stream, client, |token| look_up(self.cluster.clone(), token)).await;
     }
 }

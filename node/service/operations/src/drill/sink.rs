@@ -12,6 +12,7 @@ use holdfast_cluster_proto::Receipt;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_mail::MessageId;
+use holdfast_net::TcpConnection;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
@@ -19,7 +20,6 @@ use holdfast_net::listen::Listener;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Named, Options, Question, Session};
 use holdfast_transport::smtp_io::server::{SessionHandler, serve};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 /// The header field with the drill and the number of a canary.
@@ -67,7 +67,7 @@ impl ConnectionHandler for Port {
         entered.map_err(|_| Vec::new())
     }
 
-    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+    async fn serve(&self, stream: TcpConnection, client: SocketAddr) {
         let session = Session::new(Options::new(DRILL_DOMAIN, MESSAGE_BYTES_MAX, false));
         let mut handler = CanarySession {
             cluster: self.cluster.clone(),

@@ -17,6 +17,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{Account, Scopes};
 use holdfast_ledger::{KvError, KvRead, Refusal, RouteTls, Stop, query};
 use holdfast_mail::{Domain, Network};
+use holdfast_net::TcpConnection;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
@@ -32,7 +33,6 @@ use holdfast_transport::smtp_io::client::{Connection, Dialing};
 use holdfast_transport::smtp_io::server;
 use holdfast_transport::smtp_io::server::{Caller, Stream};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, interval, timeout};
 use tokio_util::sync::CancellationToken;
@@ -125,7 +125,7 @@ impl ConnectionHandler for Port {
         entered.map_err(|why| refusal(7, 0, why))
     }
 
-    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+    async fn serve(&self, stream: TcpConnection, client: SocketAddr) {
         let _served = self.service.cluster.track_session();
         if let Err(why) = serve_one(&self.service, stream, client, self.closing.clone()).await {
             tracing::debug!(client = %client.ip(), "an ATRN session was aborted: {why}");
@@ -140,7 +140,7 @@ fn refusal(subject: u16, detail: u16, why: &str) -> Vec<u8> {
 
 async fn serve_one(
     service: &OnDemand,
-    stream: TcpStream,
+    stream: TcpConnection,
     peer: SocketAddr,
     stopped: watch::Receiver<bool>,
 ) -> io::Result<()> {
@@ -180,7 +180,7 @@ async fn serve_one(
     Ok(())
 }
 
-async fn begins_tls(stream: &TcpStream) -> bool {
+async fn begins_tls(stream: &TcpConnection) -> bool {
     let mut first = [0];
     let peeked = timeout(TLS_WAIT_MAX, stream.peek(&mut first)).await;
     matches!(peeked, Ok(Ok(1))) && first == [TLS_HANDSHAKE]

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
+use holdfast_net::TcpConnection;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
 use holdfast_net::listen::Listener;
 use holdfast_smtp::finger::{QUERY_BYTES_MAX, Query, parse};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::pickup::request::{NotStarted, Pending, PickupRequests, PickupTarget};
@@ -66,7 +66,7 @@ impl ConnectionHandler for Port {
         entered.map_err(|_| Vec::new())
     }
 
-    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+    async fn serve(&self, stream: TcpConnection, client: SocketAddr) {
         let client = client.ip();
         let answered = serve(stream, WAIT_MAX, async |query| {
             answer(&self.cluster, &self.requests, client, query).await

@@ -3,14 +3,14 @@
 
 use holdfast_ledger::{Command, Refusal};
 use holdfast_mail::{Address, MessageId, NodeId};
-use holdfast_system::simulated::{Machine, mix};
+use holdfast_system::simulated::mix;
 
 use crate::acceptor::{NotAccepted, Outcome};
 use crate::membership::{Fitness, may_go};
 use crate::simulation::faults::Kind;
 use crate::simulation::quiet::{DOMAIN, undelivered};
 use crate::simulation::senders::{Mail, propose};
-use crate::simulation::template::{Template, template};
+use crate::simulation::template::{Template, template, template_of};
 use crate::simulation::{HOSTS, Simulation};
 
 const NOTICED_MS: u64 = 60_000;
@@ -46,10 +46,6 @@ impl Simulation {
         Self::begin(template, seed, |_, _| {}).settle()
     }
 
-    fn machine_of(&self, host: usize) -> &Machine {
-        &self.hosts[host].running.as_ref().unwrap().1
-    }
-
     fn idle(&mut self, ms: u64) {
         self.until(ms, |_| false);
     }
@@ -62,9 +58,9 @@ impl Simulation {
         let next = (host + 1) % HOSTS;
         match trouble {
             Trouble::None => {}
-            Trouble::DiskHangs => simulation.machine_of(host).delay_flushes(u64::MAX),
-            Trouble::DiskIsSlow => simulation.machine_of(host).delay_flushes(700),
-            Trouble::ClockIsSlow => simulation.machine_of(host).set_skew(-2 * DAY_MS),
+            Trouble::DiskHangs => simulation.machine_of(host).unwrap().delay_flushes(u64::MAX),
+            Trouble::DiskIsSlow => simulation.machine_of(host).unwrap().delay_flushes(700),
+            Trouble::ClockIsSlow => simulation.machine_of(host).unwrap().set_skew(-2 * DAY_MS),
             Trouble::LosesLargePackets => simulation.switch.pass_only_small(host, next),
             Trouble::RebootWithoutLink => {
                 simulation.crash(host, 8_000, false);
@@ -169,7 +165,10 @@ fn wherever_the_leaders_disk_hangs_the_others_accept_mail() {
         let [leader, other, _] = simulation.roles(&template);
         assert!(simulation.accepts(other));
         simulation.idle(after_mail_ms);
-        simulation.machine_of(leader).delay_flushes(u64::MAX);
+        simulation
+            .machine_of(leader)
+            .unwrap()
+            .delay_flushes(u64::MAX);
         simulation.idle(3_000);
         assert!(simulation.accepts(other), "{after_mail_ms}");
         simulation.ends_well();
@@ -182,7 +181,7 @@ fn a_sender_at_a_disk_that_hangs_gets_an_answer_and_the_node_recovers_with_its_d
     let answer = simulation.on(host, 61_000, |it| undelivered(it, 1_000));
     assert_eq!(answer, Some(None));
     assert!(!simulation.is_called_healthy());
-    simulation.machine_of(host).delay_flushes(0);
+    simulation.machine_of(host).unwrap().delay_flushes(0);
     simulation.idle(15_000);
     assert!(simulation.is_called_healthy());
     simulation.ends_well();
@@ -195,7 +194,7 @@ fn after_wrong_clocks_mail_is_accepted_and_repeats_and_cancelled_mail_are_known(
         let mut simulation = Simulation::quiet(&template, 0);
         for skew in [days * DAY_MS, 0] {
             simulation.idle(5_000);
-            (0..HOSTS).for_each(|host| simulation.machine_of(host).set_skew(skew));
+            (0..HOSTS).for_each(|host| simulation.machine_of(host).unwrap().set_skew(skew));
         }
         assert!(simulation.offer(0, 1_000).is_some(), "{days} days");
         simulation.strike(Kind::Blackout { ms: 100 });
@@ -273,5 +272,27 @@ fn a_link_that_allows_no_new_connection_blocks_a_stop_that_needs_it_and_stops_no
     simulation.switch.heal();
     simulation.idle(12_000);
     assert!(simulation.is_called_healthy());
+    simulation.ends_well();
+}
+
+/// The links work, so only the leader can know that nothing commits.
+#[test]
+fn a_follower_accepts_no_mail_while_its_leader_has_no_quorum() {
+    let template = template_of(5);
+    let mut simulation = Simulation::without_work(&template, 2);
+    let leader = simulation.roles(&template)[0];
+    let [follower, first, second, hanging] = [1, 2, 3, 4].map(|next| (leader + next) % 5);
+    simulation.crash(first, 3_600_000, false);
+    simulation.crash(second, 3_600_000, false);
+    simulation
+        .machine_of(hanging)
+        .unwrap()
+        .delay_flushes(u64::MAX);
+    simulation.on(follower, 0, |it| undelivered(it, 100));
+    let commits = |it: &Simulation| it.replica(follower).unwrap().commits();
+    simulation.idle(10_000);
+    assert!(!simulation.until(30_000, commits));
+    simulation.machine_of(hanging).unwrap().delay_flushes(0);
+    assert!(simulation.accepts(follower));
     simulation.ends_well();
 }

@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::Replica;
 use crate::acceptor::{Outcome, Sender};
+use crate::simulation::Simulation;
 use crate::simulation::quiet::{DOMAIN, undelivered};
 use crate::simulation::template::{Template, template, template_of};
-use crate::simulation::{Simulation, seeds};
 
 /// One way between neighbouring regions, and to another continent, milliseconds.
 const NEAR_MS: u64 = 10;
@@ -170,19 +170,18 @@ fn play(template: &Template, seed: u64, scenes: &[(&[usize], &[usize])]) {
 fn no_seed_waits_for_a_timer() {
     const ALL: &[usize] = &[0, 1, 2];
     let template = template();
-    for seed in seeds::requested().unwrap_or(0..1) {
-        flood_one_follower(&template, seed);
-        play(
-            &template,
-            seed,
-            &[
-                (&[1, 2], ALL),
-                (&[1, 2], &[1]),
-                (&[0, 1], ALL),
-                (&[0, 1], &[1]),
-            ],
-        );
-    }
+    let seed = std::env::var("HOLDFAST_SEEDS").map_or(0, |seed| seed.parse().expect("one seed"));
+    flood_one_follower(&template, seed);
+    play(
+        &template,
+        seed,
+        &[
+            (&[1, 2], ALL),
+            (&[1, 2], &[1]),
+            (&[0, 1], ALL),
+            (&[0, 1], &[1]),
+        ],
+    );
 }
 
 #[test]

@@ -8,18 +8,18 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use holdfast_net::TcpConnection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 pub(super) struct PromptAcks<S> {
     stream: S,
-    socket: fn(&S) -> &TcpStream,
+    socket: fn(&S) -> &TcpConnection,
     /// Bytes were read since the last write, which would have acknowledged them.
     has_unacknowledged: bool,
 }
 
 impl<S> PromptAcks<S> {
-    pub(super) fn new(stream: S, socket: fn(&S) -> &TcpStream) -> Self {
+    pub(super) fn new(stream: S, socket: fn(&S) -> &TcpConnection) -> Self {
         Self {
             stream,
             socket,
@@ -37,7 +37,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for PromptAcks<S> {
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if read.is_pending() && self.has_unacknowledged {
             // If this fails, the answer only comes later.
-            let _ = (self.socket)(&self.stream).set_quickack(true);
+            let _ = (self.socket)(&self.stream).acknowledge_at_once();
         }
         self.has_unacknowledged = read.is_ready();
         read

@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_cluster::Replica;
+use holdfast_net::TcpConnection;
 use holdfast_net::tls::SmtpServer;
 use holdfast_smtp::limits::TLS_TIME_MAX;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Named, Question, Session, Step};
 use holdfast_system::failpoint;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::server::TlsStream;
@@ -79,19 +79,19 @@ pub trait SessionHandler: Send {
 }
 
 pub enum Stream {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Plain(TcpConnection),
+    Tls(Box<TlsStream<TcpConnection>>),
 }
 
-impl From<TcpStream> for Stream {
-    fn from(stream: TcpStream) -> Self {
+impl From<TcpConnection> for Stream {
+    fn from(stream: TcpConnection) -> Self {
         Self::Plain(stream)
     }
 }
 
 impl Stream {
     /// Runs the server's TLS handshake, for implicit TLS (RFC 8314) or after STARTTLS.
-    pub async fn secured(stream: TcpStream, tls: &SmtpServer) -> io::Result<Self> {
+    pub async fn secured(stream: TcpConnection, tls: &SmtpServer) -> io::Result<Self> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long");
         let secured = timeout(TLS_TIME_MAX, Box::pin(tls.accept(stream))).await;
         Ok(Self::Tls(Box::new(secured.map_err(late)??)))
@@ -117,7 +117,7 @@ impl Stream {
         }
     }
 
-    fn tcp(&self) -> &TcpStream {
+    fn tcp(&self) -> &TcpConnection {
         match self {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,
@@ -129,7 +129,7 @@ impl Stream {
     async fn is_reset(&self) -> bool {
         let deadline = Instant::now() + RESET_WAIT_MAX;
         while Instant::now() < deadline {
-            if !matches!(self.tcp().take_error(), Ok(None)) {
+            if self.tcp().has_failed() {
                 return true;
             }
             tokio::time::sleep(RESET_POLL).await;

@@ -11,6 +11,7 @@ use holdfast_decoder::Failed;
 use holdfast_decoder::lists::{Directory, DirectoryOfPeople};
 use holdfast_ledger::Source;
 use holdfast_mail::Domain;
+use holdfast_net::TcpConnection;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls;
 use holdfast_recipient_files::directory;
@@ -19,7 +20,6 @@ use holdfast_transport::http_client::{Addresses, Scope};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::budget::{ANSWER_TIME_MAX, Budget};
@@ -110,7 +110,7 @@ async fn search_host(
 }
 
 async fn bind(
-    mut stream: TcpStream,
+    mut stream: TcpConnection,
     source: &Source,
     search: &Search,
     domain: &Domain,

@@ -1,25 +1,30 @@
-//! A network in memory for the simulation. It has streams between hosts. Data takes time, waits while a link is
-//! cut, and is lost when a host dies.
+//! A network in memory for the simulation. It has streams between hosts, and one DNS zone. Data takes time, waits while
+//! a link is cut, and is lost when a host dies. While it is installed, this crate opens no socket on its thread.
 //!
 //! As with TCP, the data of one stream arrives in order or not at all, and lost data arrives late. Different
-//! streams have no common order. There is no TLS: the simulation says who is at the other end.
+//! streams have no common order. Nodes use no TLS: a caller is the node that its certificate names.
+
+mod pipe;
+mod zone;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::pin::Pin;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::Waker;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use holdfast_mail::NodeId;
 use holdfast_system::simulated as world;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 
-use crate::grpc::{Conn, ConnectInfo};
+use crate::grpc::ConnectInfo;
+pub use pipe::Pipe;
+pub use zone::{SimulatedZone, ZoneRecord};
 
 thread_local! {
     static SWITCH: RefCell<Option<Switch>> = const { RefCell::new(None) };
@@ -36,6 +41,12 @@ const SENT_AGAIN_AFTER: u64 = 250;
 
 /// The most bytes that pass at once where large packets are lost.
 const SMALL_BYTES: usize = 1000;
+
+/// No packet goes there: [`SimulatedZone`] answers.
+pub(crate) const NAME_SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
+
+/// A listener for any port gets the first free one from here on.
+const FIRST_FREE_PORT: u16 = 40_000;
 
 /// The network of one simulation.
 #[derive(Clone)]
@@ -61,7 +72,11 @@ struct Inner {
     /// The links with their own additional latency: from, to.
     distances: BTreeMap<(usize, usize), u64>,
     flows: Vec<Arc<Mutex<Flow>>>,
-    hosts: BTreeMap<usize, Host>,
+    /// The hosts without power.
+    down: BTreeSet<usize>,
+    /// By host and port.
+    listeners: BTreeMap<(usize, u16), mpsc::UnboundedSender<(Pipe, ConnectInfo)>>,
+    zone: SimulatedZone,
     primary: Option<Primary>,
     trace: blake3::Hasher,
 }
@@ -69,9 +84,20 @@ struct Inner {
 /// Serves a connection to an outside machine. These links are fast and never cut.
 pub type Primary = Arc<dyn Fn(DuplexStream) + Send + Sync>;
 
-struct Host {
-    peer: (NodeId, [u8; 16]),
-    listener: Option<mpsc::UnboundedSender<Conn<Pipe>>>,
+/// A port of a host that accepts connections, until this is dropped.
+#[derive(Debug)]
+pub(crate) struct ListeningPort {
+    pub(crate) address: SocketAddr,
+    accepted: tokio::sync::Mutex<mpsc::UnboundedReceiver<(Pipe, ConnectInfo)>>,
+}
+
+impl ListeningPort {
+    pub(crate) async fn accept(&self) -> (Pipe, ConnectInfo) {
+        match self.accepted.lock().await.recv().await {
+            Some(accepted) => accepted,
+            None => std::future::pending().await,
+        }
+    }
 }
 
 /// One direction of a stream.
@@ -86,11 +112,38 @@ struct Flow {
     arrived: VecDeque<Bytes>,
     last_due: u64,
     broken: bool,
+    /// The receiver has closed its end, so its host answers with a reset.
+    is_unread: bool,
     reader: Option<Waker>,
 }
 
-pub fn address(host: usize) -> String {
-    format!("host-{host}.simulated:1")
+/// The public address of a host.
+pub fn ip(host: usize) -> Ipv4Addr {
+    let last = u8::try_from(host + 1).expect("no simulation has so many hosts");
+    Ipv4Addr::new(203, 0, 113, last)
+}
+
+/// The host that has this public address.
+pub fn host_at(address: IpAddr) -> Option<usize> {
+    match address {
+        IpAddr::V4(v4) if v4.octets()[..3] == [203, 0, 113] => {
+            usize::from(v4.octets()[3]).checked_sub(1)
+        }
+        _ => None,
+    }
+}
+
+/// The hosts have no IPv6.
+pub(crate) fn source_address(destination: IpAddr) -> Option<IpAddr> {
+    match destination {
+        IpAddr::V4(v4) if v4.is_loopback() => Some(destination),
+        IpAddr::V4(_) => Some(ip(this_host()).into()),
+        IpAddr::V6(_) => None,
+    }
+}
+
+fn this_host() -> usize {
+    world::here().map_or(0, |machine| machine.host)
 }
 
 /// The network of this thread's hosts, if they are simulated.
@@ -113,9 +166,8 @@ impl Switch {
         SWITCH.set(None);
     }
 
-    pub fn host(&self, host: usize, peer: (NodeId, [u8; 16])) {
-        let listener = None;
-        self.0.lock().hosts.insert(host, Host { peer, listener });
+    pub fn zone(&self) -> SimulatedZone {
+        self.0.lock().zone.clone()
     }
 
     /// Sets the server that answers for all outside machines.
@@ -133,16 +185,16 @@ impl Switch {
 
     /// Takes the host down. Its peers hear nothing until it is back.
     pub fn down(&self, host: usize) {
-        if let Some(host) = self.0.lock().hosts.get_mut(&host) {
-            host.listener = None;
-        }
+        let mut inner = self.0.lock();
+        inner.down.insert(host);
+        inner.listeners.retain(|(at, _), _| *at != host);
     }
 
     /// Brings the host back. It has lost its streams.
     pub fn up(&self, host: usize) {
-        self.0
-            .lock()
-            .reset(|flow| flow.from == host || flow.to == host);
+        let mut inner = self.0.lock();
+        inner.down.remove(&host);
+        inner.reset(|flow| flow.from == host || flow.to == host);
     }
 
     /// Resets the connections that `from` has opened to `to`, and refuses new ones. Those that `to` opens still work.
@@ -208,10 +260,10 @@ impl Switch {
         self.0.lock().trace.finalize().to_hex()[..16].to_owned()
     }
 
-    /// Advances the time by a millisecond, and delivers the data that is due.
-    pub fn tick(&self) {
+    /// Advances the time, and delivers the data that is due.
+    pub fn advance(&self, ms: u64) {
         let mut inner = self.0.lock();
-        inner.now += 1;
+        inner.now += ms;
         let now = inner.now;
         let mut wake = Vec::new();
         let mut flows = std::mem::take(&mut inner.flows);
@@ -237,81 +289,72 @@ impl Switch {
         wake.into_iter().for_each(Waker::wake);
     }
 
-    fn connection(&self, from: usize, to: usize) -> Option<Pipe> {
-        let mut inner = self.0.lock();
-        let is_cut = inner.cut.contains(&(from, to)) || inner.cut.contains(&(to, from));
-        if is_cut || inner.only_open.contains(&(from, to)) {
-            return None;
-        }
-        let listener = inner.hosts.get(&to)?.listener.clone()?;
-        let peer = inner.hosts.get(&from)?.peer;
-        let opened = (from, to);
-        let mut flow = |from, to| {
-            let flow = Arc::new(Mutex::new(Flow {
-                opened,
-                from,
-                to,
-                ..Flow::default()
-            }));
-            inner.flows.push(flow.clone());
-            flow
-        };
-        let (there, back) = (flow(from, to), flow(to, from));
-        let pipe = |read: &Arc<Mutex<Flow>>, write: &Arc<Mutex<Flow>>| Pipe {
-            switch: self.clone(),
-            read: read.clone(),
-            write: write.clone(),
-        };
-        let info = ConnectInfo {
-            certificate: None,
-            peer: Some(peer),
-            address: ([127, 0, 0, 1], 1).into(),
-        };
-        let accepted = Conn::new(pipe(&there, &back), info);
-        listener.send(accepted).ok()?;
-        Some(pipe(&back, &there))
+    pub(crate) fn answers_ping(&self, address: IpAddr) -> bool {
+        let inner = self.0.lock();
+        host_at(address).is_some_and(|to| inner.is_reachable(this_host(), to))
     }
 
-    /// Connects this host to the one at `target`, as soon as it can be reached.
-    pub async fn connect(self, target: String) -> io::Result<Pipe> {
-        let from = world::here().map_or(0, |machine| machine.host);
+    /// Connects this host to `address`, as soon as its host can be reached. `node` is in the caller's certificate.
+    pub(crate) async fn connect(
+        self,
+        address: SocketAddr,
+        node: Option<(NodeId, [u8; 16])>,
+    ) -> io::Result<Pipe> {
+        let from = this_host();
+        let source = source_address(address.ip()).ok_or(io::ErrorKind::NetworkUnreachable)?;
+        let to = host_at(address.ip()).or(source.is_loopback().then_some(from));
+        let to = to.ok_or(io::ErrorKind::HostUnreachable)?;
         let distance = self.0.lock().distance;
         if distance > 0 {
             // TCP and TLS take a round trip each.
             tokio::time::sleep(Duration::from_millis(4 * distance)).await;
         }
-        loop {
+        let listener = loop {
             tokio::time::sleep(Duration::from_millis(10)).await;
-            let to = {
-                let inner = self.0.lock();
-                inner
-                    .hosts
-                    .keys()
-                    .copied()
-                    .find(|host| address(*host) == target)
-            };
-            let to = to.ok_or(io::ErrorKind::NotFound)?;
-            if self.0.lock().refused.contains(&(from, to)) {
-                return Err(io::ErrorKind::ConnectionRefused.into());
+            let inner = self.0.lock();
+            if inner.refused.contains(&(from, to)) {
+                break None;
             }
-            if let Some(pipe) = self.connection(from, to) {
-                return Ok(pipe);
+            if inner.is_reachable(from, to) && !inner.only_open.contains(&(from, to)) {
+                break inner.listeners.get(&(to, address.port())).cloned();
             }
+        };
+        let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+        let (ours, theirs) = Pipe::pair(&self, from, to);
+        let client = ConnectInfo {
+            certificate: None,
+            peer: node,
+            address: (source, FIRST_FREE_PORT).into(),
+        };
+        match listener.send((theirs, client)) {
+            Ok(()) => Ok(ours),
+            Err(_) => Err(io::ErrorKind::ConnectionRefused.into()),
         }
     }
 
-    /// The connections that this host accepts.
-    pub fn listen(&self) -> mpsc::UnboundedReceiver<Conn<Pipe>> {
-        let (tx, rx) = mpsc::unbounded_channel();
-        let here = world::here().map_or(0, |machine| machine.host);
-        if let Some(host) = self.0.lock().hosts.get_mut(&here) {
-            host.listener = Some(tx);
-        }
-        rx
+    /// Opens a port of this host, at all its addresses.
+    pub(crate) fn listen(&self, mut address: SocketAddr) -> io::Result<ListeningPort> {
+        let host = this_host();
+        let listeners = &mut self.0.lock().listeners;
+        let is_free = |port: &u16| (listeners.get(&(host, *port))).is_none_or(|it| it.is_closed());
+        let port = match address.port() {
+            0 => (FIRST_FREE_PORT..).find(is_free),
+            port => Some(port).filter(is_free),
+        };
+        address.set_port(port.ok_or(io::ErrorKind::AddrInUse)?);
+        let (sender, accepted) = mpsc::unbounded_channel();
+        listeners.insert((host, address.port()), sender);
+        let accepted = accepted.into();
+        Ok(ListeningPort { address, accepted })
     }
 }
 
 impl Inner {
+    fn is_reachable(&self, from: usize, to: usize) -> bool {
+        let is_cut = self.cut.contains(&(from, to)) || self.cut.contains(&(to, from));
+        !is_cut && !self.down.contains(&to)
+    }
+
     fn reset(&mut self, is_gone: impl Fn(&Flow) -> bool) {
         self.flows.retain(|flow| {
             let mut flow = flow.lock();
@@ -334,95 +377,5 @@ impl Inner {
         for number in what {
             self.trace.update(&number.to_be_bytes());
         }
-    }
-}
-
-/// One end of a stream.
-pub struct Pipe {
-    switch: Switch,
-    read: Arc<Mutex<Flow>>,
-    write: Arc<Mutex<Flow>>,
-}
-
-impl Pipe {
-    fn send(&self, piece: Bytes) -> io::Result<()> {
-        let mut inner = self.switch.0.lock();
-        let mut flow = self.write.lock();
-        let distance = inner.distances.get(&(flow.from, flow.to));
-        let mut delay = distance.unwrap_or(&inner.distance) + DELAY.0;
-        delay += inner.random() % (DELAY.1 - DELAY.0);
-        if inner.random().is_multiple_of(LOST_ONE_IN) && !inner.is_lossless {
-            delay += SENT_AGAIN_AFTER;
-        }
-        let now = inner.now;
-        let slow = inner.slow.get(&(flow.from, flow.to));
-        let takes = slow.map_or(0, |bytes| piece.len() as u64 / bytes);
-        drop(inner);
-        if flow.broken {
-            return Err(io::ErrorKind::ConnectionReset.into());
-        }
-        flow.last_due = flow.last_due.max(now + delay) + takes;
-        let due = flow.last_due;
-        flow.in_flight.push_back((due, piece));
-        Ok(())
-    }
-}
-
-impl Drop for Pipe {
-    fn drop(&mut self) {
-        // A running host closes its stream. A dead host sends nothing.
-        let alive = world::here().is_some_and(|machine| machine.host == self.write.lock().from);
-        if alive {
-            let _broken = self.send(Bytes::new());
-        }
-    }
-}
-
-impl AsyncRead for Pipe {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let mut flow = self.read.lock();
-        if let Some(piece) = flow.arrived.front_mut() {
-            let now = piece.len().min(buf.remaining());
-            buf.put_slice(&piece[..now]);
-            piece.advance(now);
-            // The empty packet at the end of the stream stays in the queue.
-            if piece.is_empty() && now > 0 {
-                flow.arrived.pop_front();
-            }
-            return Poll::Ready(Ok(()));
-        }
-        if flow.broken {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
-        }
-        flow.reader = Some(cx.waker().clone());
-        Poll::Pending
-    }
-}
-
-impl AsyncWrite for Pipe {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        if bytes.is_empty() {
-            return Poll::Ready(Ok(0));
-        }
-        Poll::Ready(
-            self.send(Bytes::copy_from_slice(bytes))
-                .map(|()| bytes.len()),
-        )
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.send(Bytes::new()))
     }
 }
