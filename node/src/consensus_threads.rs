@@ -25,6 +25,15 @@ impl ConsensusThreads {
         })
     }
 
+    /// A simulated host has only one thread.
+    #[cfg(test)]
+    pub(super) fn of_this_runtime() -> Self {
+        Self {
+            handle: Handle::current(),
+            runtime: None,
+        }
+    }
+
     pub(super) fn handle(&self) -> &Handle {
         &self.handle
     }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
 use holdfast_admin::members::missing_data::Missing;
 use holdfast_admin::{Admin, MembershipRequest, NodeState};
 use holdfast_cluster::Stores;
@@ -16,7 +18,7 @@ use holdfast_net::greeting::node_wanted;
 use holdfast_operations::accounts::Authenticator;
 use holdfast_storage::{FlushTimes, Severity, delete_unfinished_blobs, release_reserve};
 use holdfast_system::spawn;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -47,18 +49,32 @@ pub(super) struct Node {
     pub(super) consensus: ConsensusThreads,
     pub(super) admin: Admin,
     flush_times: FlushTimes,
+    fatal: Arc<dyn Fn(String) + Send + Sync>,
     /// Cancelled at SIGTERM and SIGINT.
-    stop: CancellationToken,
+    pub(super) stop: CancellationToken,
 }
 
 impl Node {
     /// Opens the ports, and starts the admin socket, the metrics and the health checks.
     pub(super) fn prepare(path: &Path, config: Config) -> Result<Self, ServeError> {
+        let fatal = cluster_options(&config, FlushTimes::default()).fatal;
+        let consensus = ConsensusThreads::start().map_err(ServeError::Threads)?;
+        let node = Self::new(path, config, fatal, consensus)?;
+        open_admin_socket(&node.config.load(), &node.admin)?;
+        Ok(node)
+    }
+
+    /// Everything of [`Self::prepare`] that a simulated host has too. `fatal` ends the process.
+    pub(super) fn new(
+        path: &Path,
+        config: Config,
+        fatal: Arc<dyn Fn(String) + Send + Sync>,
+        consensus: ConsensusThreads,
+    ) -> Result<Self, ServeError> {
         prepare_data_dir(&config.data_dir)?;
         let mut listeners = Listeners::open(&config)?;
         let flush_times = FlushTimes::default();
-        let options = cluster_options(&config, flush_times.clone());
-        let services = Services::new(options.fatal);
+        let services = Services::new(fatal.clone());
         let node_state = Arc::new(ArcSwap::from_pointee(NodeState::Opening));
         let stop = CancellationToken::new();
 
@@ -87,7 +103,6 @@ impl Node {
             authenticator: authenticator.clone(),
             surveys: Arc::default(),
         };
-        open_admin_socket(&config, &admin)?;
         Ok(Self {
             path: path.to_owned(),
             config: Arc::new(ArcSwap::from_pointee(config)),
@@ -98,17 +113,27 @@ impl Node {
             authenticator,
             metrics,
             traces,
-            consensus: ConsensusThreads::start().map_err(ServeError::Threads)?,
+            consensus,
             admin,
             flush_times,
+            fatal,
             stop,
         })
     }
 
     /// Opens the data and runs until the node is told to stop, or is no longer a member.
-    pub(super) async fn run(mut self) -> Result<(), ServeError> {
+    pub(super) async fn run(self) -> Result<(), ServeError> {
         stop_at_signals(self.stop.clone())?;
-        let hangup = signal(SignalKind::hangup()).map_err(ServeError::Signals)?;
+        let mut hangup = signal(SignalKind::hangup()).map_err(ServeError::Signals)?;
+        let reloads = stream::poll_fn(move |context| hangup.poll_recv(context));
+        self.run_until_stopped(reloads.boxed()).await
+    }
+
+    /// The configuration is read again for each item of `reloads`.
+    pub(super) async fn run_until_stopped(
+        mut self,
+        reloads: BoxStream<'static, ()>,
+    ) -> Result<(), ServeError> {
         let certificate = certificate::identity(&self.config.load(), None);
         let watch = match &certificate {
             Ok(_) => CertificateWatch::new(&self.config.load()),
@@ -131,7 +156,7 @@ impl Node {
             self.set_no_data(missing);
         }
         supervisor::notify_ready(self.consensus.handle());
-        let outcome = self.main_loop(hangup, watch, &mut member).await;
+        let outcome = self.main_loop(reloads, watch, &mut member).await;
         self.shut_down(member).await;
         outcome
     }
@@ -139,7 +164,7 @@ impl Node {
     /// Reacts to operators, signals and events until the node has to stop.
     async fn main_loop(
         &mut self,
-        mut hangup: Signal,
+        mut reloads: BoxStream<'static, ()>,
         mut watch: CertificateWatch,
         member: &mut Option<RunningMember>,
     ) -> Result<(), ServeError> {
@@ -155,7 +180,7 @@ impl Node {
             tokio::select! {
                 () = self.stop.cancelled() => return Ok(()),
                 error = membership_ended => return Err(error),
-                _ = hangup.recv() => self.reload(member.as_ref()),
+                _ = reloads.next() => self.reload(member.as_ref()),
                 _ = certificate_poll.tick() => self.renew_certificate(&mut watch, member.as_ref()),
                 Some(request) = self.requests.recv() => self.answer(request, member).await,
                 // The last two branches are for a node that belongs to no cluster.
@@ -190,7 +215,10 @@ impl Node {
     }
 
     pub(super) fn cluster_options(&self) -> holdfast_cluster::Options {
-        cluster_options(&self.config.load(), self.flush_times.clone())
+        holdfast_cluster::Options {
+            fatal: self.fatal.clone(),
+            ..cluster_options(&self.config.load(), self.flush_times.clone())
+        }
     }
 
     /// Opens the databases of a member. `None` if the node never was one. While something is missing for that, such as

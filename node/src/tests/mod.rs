@@ -1,6 +1,7 @@
 //! Whole nodes in this process.
 
 mod budget;
+mod simulation;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -41,6 +41,9 @@ impl SettingsChange {
             return Err(Error::conflict(why).with(Fix::ExpireNow));
         }
         entries.retain(|commands| !commands.is_empty() && !self.dry_run);
+        if holdfast_mail::mutant("domain-is-added-in-steps") {
+            entries = entries.concat().into_iter().map(|it| vec![it]).collect();
+        }
         for commands in entries {
             person.propose_together(cluster, commands).await?;
         }
