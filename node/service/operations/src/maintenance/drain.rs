@@ -8,7 +8,7 @@ use holdfast_cluster::{Duties, NodeReport};
 use holdfast_context::Cluster;
 use holdfast_ledger::Command;
 use holdfast_mail::readable::count;
-use holdfast_mail::{Advised, NodeId};
+use holdfast_mail::{Advised, NodeId, mutant};
 use tokio::time::{Instant, sleep};
 
 use crate::{Error, Kind, Person};
@@ -49,9 +49,11 @@ pub fn set<'a>(
     drained: bool,
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
+        // A node that has just started may not know the last drain.
+        let is_newest = mutant("undrain-trusts-old-state") || cluster.read_barrier().await;
         dry_run(cluster, node, drained).await?;
         let is_done = || cluster.drained_since(node).is_some() == drained;
-        if is_done() {
+        if is_newest && is_done() {
             return Ok(());
         }
         if cluster.is_cut_off() {
