@@ -85,7 +85,8 @@ impl Replica {
             return false;
         };
         let hangs = self.disk_hangs() || self.0.links.are_proposals_late(leader);
-        if hangs || !self.has_quorum() || self.is_stalled() {
+        let is_refused = self.0.peers.refusals.check().is_err();
+        if hangs || is_refused || !self.has_quorum() || self.is_stalled() {
             return false;
         }
         let me = self.me().id.0;
