@@ -11,6 +11,9 @@ use super::world::World;
 /// All days that pass stay within the lifetime of queued mail.
 const SKIPPED_HOURS_MAX: u64 = 96;
 
+/// To the primary, by default.
+const CONNECTIONS_MAX: usize = 10;
+
 /// A link from one host to another, and its fault.
 pub(super) type FaultyLink = (usize, usize, LinkFault);
 
@@ -20,25 +23,18 @@ pub(super) struct ActiveFaults {
     pub(super) begun: usize,
     /// The faults that last, by their place in that count.
     lasting: BTreeMap<usize, Extent>,
-    pub(super) primary_outages: usize,
+    /// How many messages can have been in transit when the primary died.
+    pub(super) in_doubt_max: usize,
     skipped_hours: u64,
-    /// The copy that runs beside its original.
-    pub(super) clone: Option<RunningClone>,
+    /// While a copy runs: its original, and a node that stays in contact with the original and so refuses the copy. The
+    /// manual names the loss of that contact as an open case, so a fault that would cause it does not happen.
+    pub(super) witnessed: Option<(usize, usize)>,
 }
 
 #[derive(Default)]
 struct Extent {
     hosts: Vec<usize>,
     links: Vec<FaultyLink>,
-}
-
-/// A copy is refused for as long as one node, the witness, stays in contact with the original. The manual names the
-/// loss of that contact as an open case, so a fault that would cause it ends the copy first.
-#[derive(Clone, Copy)]
-pub(super) struct RunningClone {
-    pub(super) copy: usize,
-    pub(super) original: usize,
-    pub(super) witness: usize,
 }
 
 impl Extent {
@@ -69,7 +65,6 @@ pub(super) fn cut_between(these: &[usize], those: &[usize]) -> Vec<FaultyLink> {
 
 impl World {
     pub(super) async fn strike(&self, kind: FaultKind, host: usize, ms: u64, dice: &mut Dice) {
-        tracing::info!(host, ms, "fault: {kind:?}");
         let others = self.others(host);
         let (mut hosts, mut links) = (Vec::new(), Vec::new());
         match kind {
@@ -80,17 +75,25 @@ impl World {
                     self.nodes().iter().partition(|_| dice.one_in(2));
                 links = cut_between(&near, &far);
             }
-            FaultKind::Link(fault) => links.push((host, dice.pick(&others), fault)),
+            FaultKind::Link(fault) => {
+                links.push((host, dice.pick(&self.prefer_running(others)), fault))
+            }
             FaultKind::PrimaryDown => {
-                self.faults.borrow_mut().primary_outages += 1;
+                self.faults.borrow_mut().in_doubt_max += CONNECTIONS_MAX;
                 hosts.push(PRIMARY);
             }
             _ => hosts.push(host),
         }
-        let fault = self.begin_fault(Extent {
+        let extent = Extent {
             hosts: hosts.clone(),
             links,
-        });
+        };
+        let contact = self.faults.borrow().witnessed;
+        if contact.is_some_and(|(original, witness)| extent.separates(original, witness)) {
+            return;
+        }
+        tracing::info!(host, ms, "fault: {kind:?}");
+        let fault = self.begin_fault(extent);
         for host in hosts {
             self.strike_host(kind, host, ms, dice);
         }
@@ -157,10 +160,6 @@ impl World {
     }
 
     fn begin_fault(&self, extent: Extent) -> usize {
-        let clone = self.faults.borrow().clone;
-        if clone.is_some_and(|it| extent.separates(it.original, it.witness)) {
-            self.end_clone();
-        }
         let mut faults = self.faults.borrow_mut();
         faults.begun += 1;
         let number = faults.begun;
@@ -172,17 +171,8 @@ impl World {
 
     fn end_fault(&self, number: usize) {
         self.faults.borrow_mut().lasting.remove(&number);
+        self.mail.lock().last_repair_at = self.now();
         self.apply_links();
-    }
-
-    /// Turns the copy off, and points the name at the original.
-    pub(super) fn end_clone(&self) {
-        let clone = self.faults.borrow_mut().clone.take();
-        if let Some(RunningClone { copy, original, .. }) = clone {
-            tracing::info!(copy, "the copy is turned off");
-            self.scrap(copy);
-            self.publish(original);
-        }
     }
 
     fn apply_links(&self) {

@@ -160,6 +160,10 @@ impl RunPlan {
             kind: dice.pick(&faults),
             ms: 100 + dice.below(longest_ms),
         };
+        if dice.one_in(4) {
+            plan.add_faults_without_a_spare(dice);
+            return plan;
+        }
         for _ in 0..dice.pick(&[0, 3, 6, 12, 20]) {
             let (at_ms, kind) = (dice.below(FAULTS_MS), fault(dice));
             plan.add(None, at_ms, kind, dice);
@@ -179,6 +183,29 @@ impl RunPlan {
             }
         }
         plan
+    }
+
+    /// As many nodes are off as the cluster can lose. So each of some long faults, one after the other, stops all mail,
+    /// and the nodes must say so. Faults of links are the hardest to notice.
+    fn add_faults_without_a_spare(&mut self, dice: &mut Dice) {
+        const TURNS: u64 = 3;
+        const TURN_MS: u64 = 40_000;
+        for _ in 0..self.cluster.nodes / 2 {
+            let (kind, ms) = (FaultKind::Crash, TURNS * TURN_MS);
+            self.add(None, 0, EpisodeKind::Fault { kind, ms }, dice);
+        }
+        // What a link does to a message depends on its size.
+        if !dice.one_in(3) {
+            self.cluster.sizes = &[3_000, 270_000];
+        }
+        let small = LinkFault::OnlySmallPackets;
+        let of_links = [LinkFault::Cut, LinkFault::Refused, small, small].map(FaultKind::Link);
+        for turn in 0..TURNS {
+            let kinds = dice.pick(&[&FAULTS[..], &of_links, &of_links]);
+            let (kind, ms) = (dice.pick(kinds), 25_000 + dice.below(10_000));
+            let at_ms = turn * TURN_MS + 5_000 + dice.below(5_000);
+            self.add(None, at_ms, EpisodeKind::Fault { kind, ms }, dice);
+        }
     }
 
     fn add(
@@ -222,7 +249,6 @@ impl ClusterPlan {
         const SMALL: &[usize] = &[300];
         const USUAL: &[usize] = &[300, 300, 3_000, 3_000, 20_000];
         /// Bodies above 256 KiB have a connection of their own.
-        const LARGE: &[usize] = &[270_000];
         const ALL: &[usize] = &[300, 300, 3_000, 3_000, 20_000, 20_000, 20_000, 270_000];
         let nodes = dice.pick(&[3, 3, 3, 5]);
         let older = level::FATES + dice.below((level::NEWEST - level::FATES).into()) as u32;
@@ -237,7 +263,7 @@ impl ClusterPlan {
             ]),
             uses_names: dice.one_in(2),
             has_short_log: dice.one_in(2),
-            sizes: dice.pick(&[SMALL, SMALL, USUAL, USUAL, ALL, LARGE]),
+            sizes: dice.pick(&[SMALL, SMALL, USUAL, USUAL, USUAL, ALL, ALL, ALL]),
             has_books: dice.one_in(4),
         }
     }
@@ -266,6 +292,7 @@ fn any_work(dice: &mut Dice) -> WorkKind {
         WorkKind::Replace,
         WorkKind::Move,
         WorkKind::Restore,
+        WorkKind::Clone,
         WorkKind::Clone,
         WorkKind::DamagedBody,
         WorkKind::Drill(drill),

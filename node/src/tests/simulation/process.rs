@@ -16,7 +16,7 @@ use holdfast_system::spawn;
 use tokio_util::sync::CancellationToken;
 
 use super::plan::ClusterPlan;
-use super::senders::SharedMail;
+use super::senders::{SharedMail, now};
 use super::{books, primary};
 use crate::ServeError;
 use crate::consensus_threads::ConsensusThreads;
@@ -62,6 +62,7 @@ pub(super) fn program(plan: ClusterPlan, installs: Installs, mail: SharedMail) -
         SENDERS => {}
         PRIMARY => drop(spawn(primary::run(boot.history, mail.clone()))),
         host => {
+            mail.lock().last_repair_at = now();
             let mut installs = installs.borrow_mut();
             let install = installs.get_mut(&host).expect("a node's host");
             install.process = Some(start_node(&plan, install, boot));

@@ -19,6 +19,9 @@ use super::world::World;
 /// A standstill of the mail must show after this time.
 const SHOWN_AFTER_MS: u64 = 15_000;
 
+/// After a link or a node has come back, the nodes may be green until they have noticed the next fault.
+const NOTICED_AFTER_MS: u64 = 10_000;
+
 /// From the end of a standstill to the answers to the senders that have waited.
 const RECOVERY_MS: u64 = 5_000;
 
@@ -91,6 +94,9 @@ impl World {
         let Some(since) = since.filter(|since| since + SHOWN_AFTER_MS <= asked_at) else {
             return;
         };
+        if self.mail.lock().last_repair_at + NOTICED_AFTER_MS > asked_at {
+            return;
+        }
         let (ready, status) = futures::join!(self.readyz(host), self.status(host));
         self.sleep(RECOVERY_MS).await;
         let greens = [

@@ -3,6 +3,7 @@
 //! Each run is a process of its own with `fixed_random.c`. So the product needs no care to be repeatable, and a run
 //! inherits nothing from the one before. `ops/dev/simulate` sets the variables.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +14,15 @@ use holdfast_cluster::simulation::scratch;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::plan::RunPlan;
+use super::plan::{EpisodeKind, RunPlan, WorkKind};
 use super::run;
 
 /// `17`, `0..100` or `100..`. Without it, the seeds of `seeds.txt` run.
 const SEEDS: &str = "HOLDFAST_SEEDS";
 /// Only the episodes with these numbers happen, as in `0,3`. A failure is then not shrunk.
 const EPISODES: &str = "HOLDFAST_EPISODES";
+/// Only seeds run whose printed plan has each of these texts, as in `Clone;nodes: 5`.
+const WITH: &str = "HOLDFAST_SEARCH_WITH";
 /// No seed begins after so many real seconds.
 const SECONDS: &str = "HOLDFAST_SEARCH_SECONDS";
 /// How many seeds run at a time.
@@ -117,11 +120,17 @@ fn requested_seeds() -> Box<dyn Iterator<Item = u64> + Send> {
         return Box::new(fixed_seeds());
     };
     let number = |text: &str| text.parse().expect("seeds such as 17, 0..100 or 100..");
-    Box::new(match text.split_once("..") {
+    let seeds = match text.split_once("..") {
         Some((from, "")) => number(from)..u64::MAX,
         Some((from, to)) => number(from)..number(to),
         None => number(&text)..number(&text) + 1,
-    })
+    };
+    let wanted = env::var(WITH).unwrap_or_default();
+    // A text that no plan has must not keep the search busy for ever.
+    Box::new(seeds.take(10_000_000).filter(move |seed| {
+        let plan = RunPlan::from_seed(*seed).to_string();
+        wanted.split(';').all(|text| plan.contains(text))
+    }))
 }
 
 fn requested_number(variable: &str) -> Option<u64> {
@@ -203,9 +212,9 @@ fn no_seed_breaks_a_rule() {
             drop(sum);
             let verdict = result.broken.first().map_or("passed", String::as_str);
             println!(
-                "seed {seed} trace {}: {} s, {} episodes, {} messages: {verdict}",
-                result.trace,
+                "seed {seed}: {} s, trace {}, {} episodes, {} messages: {verdict}",
                 result.simulated_ms / 1000,
+                result.trace,
                 plan.episodes.len(),
                 result.accepted
             );
@@ -245,4 +254,30 @@ fn a_seed_has_the_same_trace_in_each_process() {
         assert!(!first.is_empty());
         assert_eq!(first, second, "seed {seed}");
     }
+}
+
+#[test]
+fn the_fixed_seeds_have_each_kind_of_episode_and_cluster() {
+    let kinds = |seed| {
+        let RunPlan {
+            cluster, episodes, ..
+        } = RunPlan::from_seed(seed);
+        let episodes = episodes.into_iter().map(|it| match it.kind {
+            EpisodeKind::Fault { kind, .. } => format!("{kind:?}"),
+            EpisodeKind::Work(WorkKind::Drill(_)) => "Drill".to_owned(),
+            EpisodeKind::Work(kind) => format!("{kind:?}"),
+        });
+        let names = cluster.uses_names;
+        let cluster = [
+            format!("{} nodes", cluster.nodes),
+            format!("names: {names}"),
+            format!("books: {}", cluster.has_books),
+        ];
+        episodes.chain(cluster).map(move |kind| (kind, seed))
+    };
+    let mut missing = BTreeMap::from_iter((0..300).rev().flat_map(kinds));
+    for (kind, _) in fixed_seeds().flat_map(kinds) {
+        missing.remove(&kind);
+    }
+    assert!(missing.is_empty(), "add these seeds: {missing:?}");
 }

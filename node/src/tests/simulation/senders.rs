@@ -38,6 +38,8 @@ pub(super) struct MailLog {
     /// Since when each host has kept its sender waiting, or has answered only 451.
     pub(super) failing_since: BTreeMap<usize, u64>,
     pub(super) last_accepted_at: u64,
+    /// When a fault last ended, or a node started.
+    pub(super) last_repair_at: u64,
     /// Each attempt has its number as ENVID.
     attempts: u64,
     pub(super) rejected_attempts: BTreeSet<u64>,

@@ -52,6 +52,7 @@ impl World {
             machines.power_on(host);
         }
         machines.step();
+        machines.history().lock().has_other_mail = true;
         Self {
             plan: plan.cluster,
             history: machines.history().clone(),
@@ -200,13 +201,19 @@ impl World {
     }
 
     pub(super) fn host_of(&self, target: Target) -> usize {
-        let nodes = self.nodes();
+        let nodes = self.prefer_running(self.nodes());
         let chosen = match target {
             Target::Leader => self.leader(),
             Target::Busy => Some(self.busy.get()).filter(|host| nodes.contains(host)),
             Target::Nth(number) => Some(nodes[number % nodes.len()]),
         };
         chosen.unwrap_or(nodes[0])
+    }
+
+    /// A fault of a host that is off would change nothing.
+    pub(super) fn prefer_running(&self, hosts: Vec<usize>) -> Vec<usize> {
+        let running = Vec::from_iter(hosts.iter().copied().filter(|it| self.is_running(*it)));
+        if running.is_empty() { hosts } else { running }
     }
 
     pub(super) fn others(&self, host: usize) -> Vec<usize> {

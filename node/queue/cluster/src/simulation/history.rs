@@ -43,6 +43,8 @@ pub struct History {
     /// The number of snapshots that each host had installed at the last check, for each time between two of its
     /// crashes.
     pub(super) installed: BTreeMap<(usize, u64), u64>,
+    /// The nodes also have mail whose delivery this history does not see, such as bounces and that of drills.
+    pub has_other_mail: bool,
     /// The senders have stopped.
     pub(super) calm: bool,
     pub(super) broken: Vec<String>,

@@ -244,6 +244,7 @@ impl Simulation {
         let queued = query::bodies(&replica.view(), None, usize::MAX).unwrap();
         let lacking = queued
             .iter()
+            .filter(|body| !history.has_other_mail || history.accepted.contains_key(&body.id))
             .filter(|body| !replica.bodies().present(body.id).unwrap());
         lacking.filter(|body| !is_completed(body.id)).count() as u64
     }

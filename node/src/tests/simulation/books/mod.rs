@@ -55,6 +55,7 @@ struct Books {
     is_shortened: bool,
     is_mended: bool,
     has_evicted: bool,
+    in_doubt_max: usize,
     messages: Vec<Message>,
     /// The first copies that the primary accepted, in their order.
     arrived: Vec<Who>,
@@ -116,6 +117,8 @@ fn pick<T: Copy>(values: &[T]) -> T {
 
 /// Plays what follows the last episode.
 pub(super) async fn finish(world: &World) {
+    let in_doubt_max = world.faults.borrow().in_doubt_max;
+    with(&world.history, |books| books.in_doubt_max = in_doubt_max);
     world.sleep(MENDED_AFTER_MS).await;
     with(&world.history, |books| books.phase = BooksPhase::Mending);
     world.sleep(REDELIVERY_AFTER_MS).await;

@@ -175,7 +175,8 @@ impl Books {
         });
     }
 
-    /// The primary defers no message of a series. So only one that had left the queue may be overtaken.
+    /// The primary defers no message of a series. So only one that had left the queue may be overtaken, or one that was
+    /// in transit when the primary died.
     fn order(&mut self) {
         let arrival = |number: usize| {
             let who = (number, self.messages[number].to[0].clone());
@@ -192,7 +193,7 @@ impl Books {
                 .is_some_and(|(earlier, later)| later < earlier)
         };
         let overtaking: Vec<usize> = (0..self.messages.len()).filter(overtakes).collect();
-        self.expect(overtaking.is_empty(), || {
+        self.expect(overtaking.len() <= self.in_doubt_max, || {
             format!("these letters arrived before an older one of their sender: {overtaking:?}")
         });
     }

@@ -8,11 +8,11 @@ use holdfast_admin_proto::admin_server::Admin as _;
 use holdfast_cluster::Replica;
 use holdfast_cluster::simulation::HostFault;
 
-use super::super::faults::{RunningClone, cut_between};
+use super::super::faults::cut_between;
 use super::super::plan::FaultKind;
 use super::{Operator, request};
 
-/// A node has refused a copy within this time, unless a fault has ended the copy.
+/// A node has refused a copy within this time.
 const REFUSAL_MS_MAX: u64 = 60_000;
 
 impl Operator<'_> {
@@ -64,47 +64,41 @@ impl Operator<'_> {
         tracing::info!(original, copy, witness, "a copy starts");
         world.machines.borrow_mut().replace_disk(copy, &image);
         world.machines.borrow_mut().power_on(copy);
-        world.faults.borrow_mut().clone = Some(RunningClone {
-            copy,
-            original,
-            witness,
-        });
+        world.faults.borrow_mut().witnessed = Some((original, witness));
         world.publish(copy);
 
-        let runs = || world.faults.borrow().clone.is_some();
         let is_refused = || world.replica(copy).is_some_and(|it| it.stray_nodes() > 0);
-        let refusal = world.within(REFUSAL_MS_MAX, world.until(|| is_refused() || !runs()));
-        let is_in_time = world
-            .with_links(cut_between(&[copy], &thirds), refusal)
-            .await
-            .is_some();
-        world.expect(is_in_time, || {
+        let refusal = world.within(REFUSAL_MS_MAX, world.until(is_refused));
+        let refusal = world.with_links(cut_between(&[copy], &thirds), refusal);
+        world.expect(refusal.await.is_some(), || {
             format!("host {witness} does not refuse the copy on host {copy}")
         });
 
         let mut links = Vec::new();
-        if self.dice.one_in(2) {
+        if !self.dice.one_in(3) {
             links.extend(cut_between(&thirds, &[original, witness]));
         }
-        if self.dice.one_in(2) {
+        if self.dice.one_in(3) {
             links.extend(cut_between(&[copy], &[witness]));
         }
-        let ms = 5_000 + self.dice.below(30_000);
         let trouble = async {
-            if self.dice.one_in(2) {
+            if !self.dice.one_in(3) {
                 for third in &thirds {
                     world
                         .strike(FaultKind::Crash, *third, 500, &mut self.dice)
                         .await;
                 }
             }
-            world.within(ms, world.until(|| !runs())).await;
+            world.sleep(10_000 + self.dice.below(25_000)).await;
         };
         world.with_links(links, trouble).await;
-        if runs() && self.dice.one_in(2) {
+        world.faults.borrow_mut().witnessed = None;
+        if self.dice.one_in(2) {
             self.keep_the_copy(original, copy).await;
         } else {
-            world.end_clone();
+            tracing::info!(copy, "the copy is turned off");
+            world.scrap(copy);
+            world.publish(original);
         }
     }
 
@@ -118,10 +112,16 @@ impl Operator<'_> {
                     || world.replica(original).is_none()
             };
             if !is_hindered() {
-                // Each connection has had a probe by then.
-                world.sleep(2_000).await;
+                // A connection without answers shows after five seconds.
+                world.sleep(6_000).await;
                 let status = world.status(witness).await?;
-                let is_reached = status.nodes.iter().any(|it| it.name == name && it.spare);
+                let own = status.nodes.iter().find(|it| it.id == status.node_id);
+                let is_reached = own
+                    .is_some_and(|it| it.broken_links.iter().all(|link| link.to != name))
+                    && status
+                        .nodes
+                        .iter()
+                        .any(|it| it.name == name && it.reachable);
                 if is_reached && world.faults.borrow().begun == faults && !is_hindered() {
                     return Ok(());
                 }
@@ -134,7 +134,7 @@ impl Operator<'_> {
     /// From now on the copy is a node with an older disk, so it waits as a restored one does.
     async fn keep_the_copy(&mut self, original: usize, copy: usize) {
         let world = self.world;
-        world.faults.borrow_mut().clone = None;
+        tracing::info!(original, "the original is turned off");
         world.scrap(original);
         world.nodes.borrow_mut().push(copy);
         let apart = cut_between(&[copy], &world.others(copy));

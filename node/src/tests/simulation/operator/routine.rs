@@ -15,9 +15,6 @@ use super::{Operator, request};
 const DRILL_ATTEMPTS: usize = 10;
 const DRILL_MS: u64 = 15_000;
 
-/// To one primary, by default.
-const CONNECTIONS_MAX: usize = 10;
-
 impl Operator<'_> {
     pub(super) async fn drill(&mut self, kind: &'static str) {
         let world = self.world;
@@ -117,9 +114,9 @@ impl Operator<'_> {
 
     /// A message that was in transit when the primary died may have arrived, and waits for half an hour.
     pub(crate) async fn deliver_mail_in_doubt(&mut self) {
-        let outages = self.world.faults.borrow().primary_outages;
+        let in_doubt_max = self.world.faults.borrow().in_doubt_max;
         let waiting = self.world.history.lock().undelivered();
-        if outages > 0 && waiting <= outages * CONNECTIONS_MAX {
+        if in_doubt_max > 0 && waiting <= in_doubt_max {
             let all = || DeliverRequest {
                 all: true,
                 ..DeliverRequest::default()
