@@ -280,15 +280,25 @@ fn a_link_that_allows_no_new_connection_blocks_a_stop_that_needs_it_and_stops_no
 fn a_follower_accepts_no_mail_while_its_leader_has_no_quorum() {
     let template = template_of(5);
     let mut simulation = Simulation::without_work(&template, 2);
-    let leader = simulation.roles(&template)[0];
-    let [follower, first, second, hanging] = [1, 2, 3, 4].map(|next| (leader + next) % 5);
-    simulation.crash(first, 3_600_000, false);
-    simulation.crash(second, 3_600_000, false);
+    let old = simulation.roles(&template)[0];
+    let hanging = (old + 1) % 5;
+    // A node that cannot store its vote for the new leader answers no heartbeat.
     simulation
         .machine_of(hanging)
         .unwrap()
         .delay_flushes(u64::MAX);
-    simulation.on(follower, 0, |it| undelivered(it, 100));
+    simulation.crash(old, 3_600_000, false);
+    simulation.idle(20_000);
+    let follows = |host: &usize| !simulation.replica(*host).unwrap().is_leader();
+    let followers = Vec::from_iter(
+        [2, 3, 4]
+            .map(|next| (old + next) % 5)
+            .into_iter()
+            .filter(follows),
+    );
+    let [follower, lost] = followers.try_into().unwrap();
+    assert!(simulation.accepts(follower));
+    simulation.crash(lost, 3_600_000, false);
     let commits = |it: &Simulation| it.replica(follower).unwrap().commits();
     simulation.idle(10_000);
     assert!(!simulation.until(30_000, commits));
