@@ -78,23 +78,13 @@ impl Figures {
             let words: Vec<&str> = line.split(' ').collect();
             // The first result is on the line with the name of the test.
             for words in words.windows(4) {
-                match words {
-                    ["seed", _, "trace", _] => figures.simulated_clusters += 1,
-                    ["seed", _, seconds, "s,"] => {
-                        figures.simulated_clusters += 1;
-                        figures.simulated_seconds += seconds.parse().unwrap_or(0.0);
-                    }
-                    _ => {}
-                }
-            }
-            match words[..] {
-                [seconds, "simulated", "seconds", ..] => {
+                if let ["seed", _, seconds, "s,"] = words {
+                    figures.simulated_clusters += 1;
                     figures.simulated_seconds += seconds.parse().unwrap_or(0.0);
                 }
-                [.., inputs, "inputs", "in", _] => {
-                    figures.fuzz_inputs += inputs.parse().unwrap_or(0)
-                }
-                _ => {}
+            }
+            if let [.., inputs, "inputs", "in", _] = words[..] {
+                figures.fuzz_inputs += inputs.parse().unwrap_or(0);
             }
         }
         figures
@@ -186,8 +176,8 @@ mod tests {
     fn what_simulations_and_fuzz_targets_say_is_counted() {
         let mut all = Figures::default();
         all.add(&Figures::printed(
-            "test no_seed_loses_mail ... seed 7 trace 0a accepted 3 delivered 3 snapshots 1\nseed 8 trace 0b accepted 1 delivered 1 \
-             snapshots 0\n200 simulated seconds in 4.0 s: 50 a second\nbdat: 150013 inputs in 2.1s\n\
+            "test no_seed_breaks_a_rule ... seed 7: 150 s, trace 0a, 3 episodes\nseed 8: 50 s, trace 0b, 1 \
+             episodes\nbdat: 150013 inputs in 2.1s\n\
              test no_panic ... dsn: 12 inputs in 1.0s\nseed 9: 100 s, 5 letters, 5 arrived\n",
         ));
         assert_eq!((all.simulated_clusters, all.fuzz_inputs), (3, 150_025));

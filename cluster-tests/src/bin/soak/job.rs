@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 /// How long faults continue in one run, seconds. The value is random for each run.
 const FAULT_SECONDS: (u64, u64) = (20, 90);
-/// Simulated clusters in one run, which takes a minute or two.
+/// Simulated clusters in one run, which takes a minute at most.
 const SIMULATED_SEEDS: u64 = 16;
 /// The modules of tests that have a group of their own, because most rules about real seconds are tried there.
 const STORMS: [&str; 2] = ["storm::", "half_well::"];
@@ -24,11 +24,9 @@ const LINK_PARTS: u8 = 27;
 pub(crate) enum Job {
     /// A test with real nodes, by its name.
     Test(String),
-    /// Simulated clusters with a short loop in place of the delivery.
-    Simulation,
-    /// Simulated clusters with the real delivery.
-    SimulatedDelivery,
-    /// The same with nodes that are half well, and people who stop mail.
+    /// New seeds of the simulation of whole nodes.
+    Search,
+    /// Simulated clusters with nodes that are half well, and people who stop mail.
     SimulatedHalfWell,
     /// One part of the states of the links between three simulated nodes.
     SimulatedLinks(u8),
@@ -42,11 +40,13 @@ pub(crate) enum Job {
 /// The groups of runs that take turns. Real seconds are judged only in a run that is alone on the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Group {
+    /// The search, on each core.
+    Search,
     /// Storms and half-well nodes, one at a time.
     Storms,
     /// The other tests with real nodes, one at a time.
     Alone,
-    /// The same tests, the simulations and the fuzz targets, one on each core.
+    /// The same tests, the other simulations and the fuzz targets, one on each core.
     Together,
     /// One at a time, and each once. Cargo runs them from the work tree.
     Once,
@@ -61,15 +61,21 @@ pub(crate) struct Trial {
     pub(crate) is_alone: bool,
 }
 
+impl Group {
+    pub(crate) fn is_alone(self) -> bool {
+        !matches!(self, Self::Search | Self::Together)
+    }
+
+    /// Its part of a soak's time.
+    pub(crate) fn share(self) -> f64 {
+        if self == Self::Search { 0.5 } else { 0.125 }
+    }
+}
+
 impl Job {
     /// From the lists that `ops/soak` has written into the folder, with one name on each line.
     pub(crate) fn all(folder: &Path) -> io::Result<Vec<Self>> {
-        let mut jobs = vec![
-            Self::Simulation,
-            Self::SimulatedDelivery,
-            Self::SimulatedHalfWell,
-            Self::Fuzz,
-        ];
+        let mut jobs = vec![Self::Search, Self::SimulatedHalfWell, Self::Fuzz];
         for (list, job) in [
             ("tests.txt", Self::Test as fn(String) -> Self),
             ("once.txt", Self::Once),
@@ -101,8 +107,7 @@ impl Job {
     pub(crate) fn name(&self) -> String {
         let name = match self {
             Self::Test(name) | Self::Once(name) | Self::Mutant(name) => name.as_str(),
-            Self::Simulation => "simulated clusters",
-            Self::SimulatedDelivery => "simulated clusters with delivery",
+            Self::Search => "search in simulated clusters",
             Self::SimulatedHalfWell => "simulated clusters with half-well nodes",
             Self::SimulatedLinks(part) => &format!("simulated links {part:02}"),
             Self::Fuzz => "fuzz targets",
@@ -116,6 +121,7 @@ impl Job {
             Self::Once(_) | Self::Mutant(_) => Group::Once,
             Self::Test(name) if STORMS.iter().any(|it| name.contains(it)) => Group::Storms,
             Self::Test(_) => Group::Alone,
+            Self::Search => Group::Search,
             _ => Group::Together,
         }
     }
@@ -136,7 +142,7 @@ impl Trial {
     }
 
     pub(crate) fn group(&self) -> Group {
-        if self.is_alone {
+        if self.is_alone || self.job == Job::Search {
             self.job.group()
         } else {
             Group::Together
@@ -156,8 +162,8 @@ impl Trial {
     pub(crate) fn command(&self, folder: &Path, profile: &str, figures: &Path) -> Command {
         let mut command = Command::new(match self.job {
             Job::Test(_) => folder.join("tests"),
-            Job::Simulation | Job::SimulatedLinks(_) => folder.join("simulation"),
-            Job::SimulatedDelivery => folder.join("simulated-delivery"),
+            Job::Search => folder.join("search"),
+            Job::SimulatedLinks(_) => folder.join("simulated-links"),
             Job::SimulatedHalfWell => folder.join("simulated-half-well"),
             Job::Fuzz => folder.join("fuzz"),
             Job::Once(_) => "cargo".into(),
@@ -169,8 +175,8 @@ impl Trial {
         let seeds = format!("{}..{}", self.seed, self.seed + SIMULATED_SEEDS);
         match &self.job {
             Job::Test(name) => command.args([name, "--exact", "--include-ignored"]),
-            Job::Simulation | Job::SimulatedDelivery => command
-                .arg("no_seed_loses_mail")
+            Job::Search => command
+                .arg("no_seed_breaks_a_rule")
                 .env("HOLDFAST_SEEDS", seeds),
             Job::SimulatedHalfWell => command
                 .arg("half_well::seeds")

@@ -102,7 +102,7 @@ impl Journal {
     /// A run that was alone also counts for `Together`, because some tests refuse to run beside others.
     pub(crate) fn runs_of(&self, job: &Job, group: Group) -> usize {
         let runs = self.runs.iter().filter(|run| run.trial.job == *job);
-        runs.filter(|run| run.trial.is_alone || group == Group::Together)
+        runs.filter(|run| run.trial.is_alone || !group.is_alone())
             .count()
     }
 
