@@ -10,7 +10,7 @@ const EXPORTED_ASYNC_LINES_MAX: usize = 20;
 fn a_large_async_function_leaves_its_crate_as_a_boxed_future() {
     let mut faults = Vec::new();
     for (path, _) in sources("node") {
-        // No release has the simulated machine and network.
+        // No release has the simulated machine.
         if path.ends_with("/simulated.rs") {
             continue;
         }

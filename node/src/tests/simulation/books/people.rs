@@ -140,6 +140,10 @@ async fn end_a_row(cluster: &Cluster, history: &Shared, how: Disposal, state: St
 
 /// Redelivers all undelivered mail that has its content.
 async fn redeliver(cluster: &Cluster, history: &Shared) {
+    // An old state may list content that has been evicted since.
+    if !cluster.read_barrier().await {
+        return;
+    }
     let finished = query::finished(&cluster.view(), &domain(), None, usize::MAX).unwrap();
     let (mut ids, mut recipients): (_, Vec<Who>) = (Vec::new(), Vec::new());
     with(history, |books| {
