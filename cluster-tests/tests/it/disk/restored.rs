@@ -40,7 +40,7 @@ fn a_restored_node_catches_up_a_clone_is_refused_and_a_moved_node_is_taken() {
 }
 
 #[test]
-#[ignore = "needs root"]
+#[ignore = "only ops/soak runs it: CI simulates it; needs root"]
 fn a_refused_clone_makes_no_quorum_with_a_node_that_cannot_ask_the_original() {
     const TWO_ELECTIONS: Duration = Duration::from_secs(13);
     in_its_own_world(|| {

@@ -34,7 +34,7 @@ fn a_killed_leader_loses_nothing() {
 const STRIKES: usize = 1000;
 
 #[test]
-#[ignore = "needs ops/test"]
+#[ignore = "only ops/soak runs it: CI simulates it"]
 fn each_role_is_killed_at_random_while_mail_flows() {
     apart(|| {
         let mut run = Run::start();

@@ -74,7 +74,7 @@ fn a_node_that_is_lost_for_good_is_replaced_under_load() {
 }
 
 #[test]
-#[ignore = "needs root"]
+#[ignore = "only ops/soak runs it: CI simulates it; needs root"]
 fn members_come_and_go_while_others_are_killed() {
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
