@@ -119,7 +119,7 @@ impl Service {
             return Err(refusal(REMOVED, why));
         }
         if envelope.is_some_and(|it| !self.replica.clones.admits(node.0, it.process)) {
-            return Err(refusal(CLONE, self.two_processes(node, "this one")));
+            return Err(refusal(CLONE, self.two_processes(node, "another")));
         }
         Ok(node.0)
     }
@@ -133,26 +133,28 @@ impl Service {
             .for_node(node.0)
             .unwrap_or_default();
         format!(
-            "two processes claim to be {name}: one answers at {address}, and {second} is refused. Stop one of them"
+            "two processes claim to be {name}: {me} has reached one at {address}, and refuses {second}. Stop the \
+             copy, and let the address of {name} lead to the machine that stays",
+            me = self.replica.me.name
         )
     }
 
-    /// Records an incident if the refused request comes from a clone that still runs.
-    fn report_clone(&self, request: &Request<wire::MemberStatusRequest>) {
+    /// The refusal of a status request, which names the caller's address. The caller shows this text. Records an
+    /// incident too, if the caller certainly still runs.
+    fn refuse_clone(&self, request: &Request<wire::MemberStatusRequest>) -> Option<Status> {
         let asked = request.get_ref();
-        let info = request.extensions().get::<ConnectInfo>();
-        if let (Some(envelope), Some(probe), Some(info)) = (&asked.envelope, &asked.probe, info)
-            && self
-                .replica
-                .clones
-                .keeps_probing(envelope.from, envelope.process)
-        {
-            let ip = info.address.ip().to_canonical();
-            let address = &probe.address;
-            let second = format!("one that calls from {ip} with cluster.address {address}");
-            let text = self.two_processes(NodeId(envelope.from), &second);
-            self.replica.incidents.cloned(envelope.from, text);
+        let envelope = asked.envelope.as_ref()?;
+        let info = request.extensions().get::<ConnectInfo>()?;
+        let mut second = format!("one that calls from {}", info.address.ip().to_canonical());
+        if let Some(probe) = &asked.probe {
+            second += &format!(" with cluster.address {}", probe.address);
         }
+        let text = self.two_processes(NodeId(envelope.from), &second);
+        let clones = &self.replica.clones;
+        if asked.probe.is_some() && clones.keeps_probing(envelope.from, envelope.process) {
+            self.replica.incidents.cloned(envelope.from, text.clone());
+        }
+        Some(refusal(CLONE, text))
     }
 }
 
@@ -446,14 +448,12 @@ impl wire::members_server::Members for Service {
         &self,
         request: Request<wire::MemberStatusRequest>,
     ) -> Reply<wire::MemberStatus> {
-        let from = self.sender(&request, |it| &it.envelope).await;
-        if from
-            .as_ref()
-            .is_err_and(|it| it.metadata().contains_key(CLONE))
-        {
-            self.report_clone(&request);
-        }
-        let from = from?;
+        let from = match self.sender(&request, |it| &it.envelope).await {
+            Err(status) if status.metadata().contains_key(CLONE) => {
+                return Err(self.refuse_clone(&request).unwrap_or(status));
+            }
+            from => from?,
+        };
         let mut asked = request.into_inner();
         let replica = Replica(self.replica.clone());
         if let Some(probe) = asked.probe.take() {
