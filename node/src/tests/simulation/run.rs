@@ -98,6 +98,7 @@ async fn play(world: &World, plan: &RunPlan) {
     operator
         .must("founding the cluster", async |it| it.found_cluster().await)
         .await;
+    world.mail.lock().domain_known_at = world.now() + 1_000;
     world.mail.lock().is_sending = true;
 
     let episodes = Episodes {

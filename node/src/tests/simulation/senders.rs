@@ -30,6 +30,8 @@ const SESSION_TIME_MAX: Duration = Duration::from_secs(120);
 pub(super) struct MailLog {
     /// Senders send only between the first healthy cluster and the last episode.
     pub(super) is_sending: bool,
+    /// Before this time, a node may not have heard that the domain was added.
+    pub(super) domain_known_at: u64,
     pub(super) open_sessions: usize,
     /// Hosts that are off for good.
     pub(super) scrapped: BTreeSet<usize>,
@@ -106,6 +108,7 @@ pub(super) async fn send(host: usize, sizes: &'static [usize], history: Shared, 
         }
         let is_bounced =
             matches!(&end, Some(SessionEnd::Rejected(reply)) if reply.starts_with('5'));
+        let is_bounced = is_bounced && now() >= mail.lock().domain_known_at;
         let why = || format!("host {host} has rejected a good message for good");
         history.lock().holds(!is_bounced, why);
         mail.lock().end_attempt(host, attempt, message, end);
