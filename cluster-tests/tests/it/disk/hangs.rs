@@ -11,7 +11,11 @@ use crate::{ALWAYS_TRIED, is_soak};
 
 /// Restarts the node with a disk that can hang in one of its stores, or everywhere.
 fn prepare(run: &mut Run, node: &str, calls: Calls, random: &mut Random) -> FaultyDisk {
-    let disk = FaultyDisk::new(run.sandbox.folder().expect("the run's folder"));
+    // An earlier victim still has its library, and must not hang with this one.
+    let own = run.sandbox.folder().expect("the run's folder");
+    let own = own.join(format!("faulty-disk-of-{node}"));
+    std::fs::create_dir_all(&own).expect("a folder");
+    let disk = FaultyDisk::new(&own);
     let part = ["", "bodies", "ledger"][random.between(0, 2) as usize];
     run.recorder
         .note(format!("{calls:?} of {node} will hang in /{part}"));
