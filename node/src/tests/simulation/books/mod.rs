@@ -2,7 +2,7 @@
 //!
 //! Proven, unknown and forged senders write to mailboxes that work, are full or do not exist, and some send spam. The
 //! domain has a quota. People shorten the queue lifetime by mistake, delete rows, and discard mail; content is evicted.
-//! Then the server is mended, and an operator redelivers what was not delivered.
+//! Then the server is fixed, and an operator redelivers what was not delivered.
 //!
 //! `senders.rs` and `people.rs` act, `rules.rs` judges, and this file is the servers outside and what they have seen.
 
@@ -32,7 +32,7 @@ const SUBJECT: &str = "Number ";
 const LIFETIME: Duration = Duration::from_secs(30 * 3600);
 
 /// After the last episode: when the senders stop and the server is fixed, when the operator redelivers, and the end.
-const MENDED_AFTER_MS: u64 = 15_000;
+const FIXED_AFTER_MS: u64 = 15_000;
 const REDELIVERY_AFTER_MS: u64 = 15_000;
 const END_AFTER_MS: u64 = 30_000;
 
@@ -40,7 +40,7 @@ const END_AFTER_MS: u64 = 30_000;
 enum BooksPhase {
     #[default]
     Sending,
-    Mending,
+    Fixing,
     Redelivering,
 }
 
@@ -53,7 +53,7 @@ struct Books {
     is_set_up: bool,
     /// The mistaken change was proposed.
     is_shortened: bool,
-    is_mended: bool,
+    is_fixed: bool,
     has_evicted: bool,
     in_doubt_max: usize,
     messages: Vec<Message>,
@@ -119,8 +119,8 @@ fn pick<T: Copy>(values: &[T]) -> T {
 pub(super) async fn finish(world: &World) {
     let in_doubt_max = world.faults.borrow().in_doubt_max;
     with(&world.history, |books| books.in_doubt_max = in_doubt_max);
-    world.sleep(MENDED_AFTER_MS).await;
-    with(&world.history, |books| books.phase = BooksPhase::Mending);
+    world.sleep(FIXED_AFTER_MS).await;
+    with(&world.history, |books| books.phase = BooksPhase::Fixing);
     world.sleep(REDELIVERY_AFTER_MS).await;
     with(&world.history, |books| {
         books.phase = BooksPhase::Redelivering
@@ -135,10 +135,10 @@ pub(super) fn start(cluster: &Cluster, history: &Shared) {
 
 /// The server's refusal of a recipient, if any.
 pub(super) fn refusal(history: &Shared, to: &str) -> Option<&'static str> {
-    let is_mended = with(history, |books| books.is_mended);
+    let is_fixed = with(history, |books| books.is_fixed);
     match to.split('@').next() {
-        Some("gone") if !is_mended => Some("550 5.1.1 no such user"),
-        Some("full") if !is_mended => Some("452 4.2.2 mailbox full"),
+        Some("gone") if !is_fixed => Some("550 5.1.1 no such user"),
+        Some("full") if !is_fixed => Some("452 4.2.2 mailbox full"),
         Some("unreachable") => Some("550 5.1.1 no such user"),
         _ => None,
     }
@@ -154,7 +154,7 @@ pub(super) fn arrives(history: &Shared, to: &[String], content: &str) -> Option<
                 books.notices.entry(number).or_default().push_str(content);
                 continue;
             }
-            if books.messages[number].is_spam && !books.is_mended {
+            if books.messages[number].is_spam && !books.is_fixed {
                 return Some("550 5.7.1 rejected as spam");
             }
             for to in to {

@@ -27,17 +27,17 @@ pub(super) async fn operate(cluster: Cluster, history: Shared) {
         sleep(Duration::from_secs(1)).await;
         let (now, phase) = (elapsed(&history), with(&history, |books| books.phase));
         with(&history, |books| books.look_at(&cluster));
-        let (is_set_up, is_shortened, is_mended) = with(&history, |books| {
-            (books.is_set_up, books.is_shortened, books.is_mended)
+        let (is_set_up, is_shortened, is_fixed) = with(&history, |books| {
+            (books.is_set_up, books.is_shortened, books.is_fixed)
         });
         if !is_set_up {
             let is_set_up = set_up(&cluster).await;
             with(&history, |books| books.is_set_up |= is_set_up);
         } else if phase == BooksPhase::Redelivering {
             redeliver(&cluster, &history).await;
-        } else if phase == BooksPhase::Mending {
-            if !is_mended && set_lifetime(&cluster, LIFETIME).await {
-                with(&history, |books| books.is_mended = true);
+        } else if phase == BooksPhase::Fixing {
+            if !is_fixed && set_lifetime(&cluster, LIFETIME).await {
+                with(&history, |books| books.is_fixed = true);
                 let domain = domain();
                 let via = "operator".to_owned();
                 propose(&cluster, Command::Flush { domain, via }).await;
