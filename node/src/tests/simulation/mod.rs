@@ -1,7 +1,8 @@
 //! Searches for bugs in simulated clusters of whole nodes. A seed chooses the cluster, its faults and its operator's work.
 //!
 //! A host runs the real [`Node`](crate::node::Node) with its services: port 25, delivery, the monitor of primaries,
-//! alarms, readiness, drills and the operators' API. Left out are the portal, TLS, the signals and the admin socket.
+//! alarms, readiness, drills and the operators' API. Left out are the portal, TLS and its renewal, the signals
+//! and the admin socket.
 //! `node/queue/cluster/src/simulation/mod.rs` describes the machines, and the rules about log and mail.
 //!
 //! | file | |
