@@ -16,9 +16,12 @@ use super::arrivals::Progress;
 use super::writer::PIECE_BYTES;
 use super::{Bodies, storage};
 
-/// Unfinished bodies from one peer. Each has 256 KiB in memory, 64 MiB together. If there are more, the one that
-/// has not grown for the longest time is dropped. It is fetched if its entry arrives.
-const OPEN_MAX: usize = 256;
+/// Unfinished bodies from one peer that have a part of a chunk in memory, 64 MiB together. If there are more, the one
+/// that has not grown for the longest time is dropped. It is fetched if its entry arrives.
+///
+/// A lane sends whole chunks, which go to the disk at once. Such a body takes 2 kB, and only the peer's
+/// `limits.connections_max` limits their number. A lower limit here would fail senders that the peer has admitted.
+const BUFFERING_MAX: usize = 256;
 
 /// An unfinished body without new data for this long is dropped. A peer up to feature level 7 withdraws a body
 /// without saying so. This is longer than a sender of mail may be silent.
@@ -39,6 +42,12 @@ struct Open {
     writer: holdfast_storage::Writer,
     len: u64,
     touched: Instant,
+}
+
+impl Open {
+    fn is_buffering(&self) -> bool {
+        !self.len.is_multiple_of(PIECE_BYTES as u64)
+    }
 }
 
 pub(super) type Stored = oneshot::Receiver<io::Result<()>>;
@@ -142,6 +151,9 @@ impl Receiver {
         if let Some(end) = piece.end {
             return self.finish(id, open, &end).map(Some);
         }
+        if open.is_buffering() {
+            self.make_buffer_room();
+        }
         self.open.insert(id, open);
         Ok(None)
     }
@@ -159,7 +171,7 @@ impl Receiver {
         let progress = self.shared_progress.clone().unwrap_or_else(Progress::now);
         if self.bodies.0.arrivals.begin(id, self.token, progress) {
             let touched = Instant::now();
-            self.make_room(touched);
+            self.drop_silent(touched);
             let writer = self.bodies.0.store.begin(id);
             self.open.insert(
                 id,
@@ -195,16 +207,20 @@ impl Receiver {
         Ok(stored)
     }
 
-    /// Drops unfinished bodies that no longer grow, to make room for a new one.
-    fn make_room(&mut self, now: Instant) {
-        while let Some((id, touched)) = self
-            .open
-            .iter()
-            .map(|(id, open)| (*id, open.touched))
-            .min_by_key(|(id, touched)| (*touched, *id))
-            && (self.open.len() >= OPEN_MAX || now.duration_since(touched) >= OPEN_SILENCE_MAX)
+    /// Drops unfinished bodies that no longer grow.
+    fn drop_silent(&mut self, now: Instant) {
+        let is_silent = |_: &MessageId, open: &mut Open| now >= open.touched + OPEN_SILENCE_MAX;
+        for (id, _) in self.open.extract_if(.., is_silent) {
+            self.bodies.0.arrivals.abort(id, self.token);
+        }
+    }
+
+    fn make_buffer_room(&mut self) {
+        let buffering = self.open.iter().filter(|(_, open)| open.is_buffering());
+        if buffering.clone().count() >= BUFFERING_MAX
+            && let Some((&oldest, _)) = buffering.min_by_key(|(_, open)| open.touched)
         {
-            self.drop_body(id);
+            self.drop_body(oldest);
         }
     }
 
@@ -308,8 +324,8 @@ mod tests {
             released.iter().any(|(_, released)| *released == id)
         }
 
-        /// A peer begins `count` bodies. Returns how many of them are open and arriving, now and a day later, after
-        /// another one has begun.
+        /// A peer begins `count` bodies, each with a few bytes. Returns how many of them are open and arriving, now
+        /// and a day later, after another one has begun.
         pub(crate) fn begin_many(&self, count: u64) -> [(usize, usize); 2] {
             let mut receiver = Receiver::new(self.clone());
             let begin = |receiver: &mut Receiver, number: u64| {
@@ -327,7 +343,7 @@ mod tests {
             for number in 0..count {
                 at_once = begin(&mut receiver, number);
             }
-            receiver.make_room(Instant::now() + OPEN_SILENCE_MAX);
+            receiver.drop_silent(Instant::now() + OPEN_SILENCE_MAX);
             [at_once, begin(&mut receiver, count)]
         }
     }

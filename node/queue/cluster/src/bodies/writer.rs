@@ -106,6 +106,7 @@ impl Bodies {
         if let Some(acks) = self.0.acks.lock().get_mut(&id) {
             if is_durable {
                 acks.holders.insert(by);
+                acks.refusers.remove(&by);
             } else {
                 acks.refusers.insert(by);
             }
@@ -150,6 +151,14 @@ impl Bodies {
     fn is_durable_on_quorum(&self, id: MessageId) -> bool {
         let acks = self.0.acks.lock();
         acks.get(&id).is_some_and(|it| self.is_quorum(&it.holders))
+    }
+
+    /// Whether the members that have refused the body leave no quorum.
+    fn is_refused(&self, id: MessageId) -> bool {
+        let voters: BTreeSet<u64> = self.0.voters.borrow().iter().flatten().copied().collect();
+        let acks = self.0.acks.lock();
+        let refusers = acks.get(&id).map(|it| &it.refusers);
+        refusers.is_some_and(|it| !it.is_empty() && !self.is_quorum(&(&voters - it)))
     }
 
     /// The lane that is sending a large body to the leader, unless the leader has answered.
@@ -270,6 +279,10 @@ impl BodyWriter {
         loop {
             if self.bodies.is_durable_on_quorum(self.id) {
                 return Ok(());
+            }
+            if self.bodies.is_refused(self.id) {
+                let why = "too many nodes have refused the body; nothing was proposed";
+                return Err(io::Error::other(why));
             }
             let progress = (self.targets.iter()).filter_map(|it| it.large.progress(self.id));
             let last_progress = progress.fold(began, Instant::max);

@@ -1,7 +1,7 @@
 //! Disks without free space.
 
 use holdfast_ledger::{AttemptResult, AttemptStatus, Command, PolicyChange, Reply, query};
-use holdfast_mail::{BodyRef, Domain};
+use holdfast_mail::{BodyRef, Domain, MessageId};
 
 use crate::Replica;
 use crate::simulation::quiet::DOMAIN;
@@ -97,6 +97,24 @@ fn full_disks_stop_mail_where_no_quorum_has_room_and_stop_no_node() {
     let second = simulation.offer(third, BYTES).unwrap();
     assert!(simulation.until(30_000, |it| it.has(full, &second)));
     simulation.end();
+}
+
+#[test]
+fn a_large_body_that_both_peers_refuse_fails_at_once() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 2);
+    simulation.fill(1, true);
+    simulation.fill(2, true);
+    assert!(simulation.until(5_000, Simulation::no_node_accepts_mail));
+    let ended = simulation.on(0, 2_000, |replica| async move {
+        let id = MessageId::new(crate::now(), crate::random_id());
+        let mut writer = replica.bodies().begin(id);
+        writer.write(vec![b'x'; 300_000].into()).unwrap();
+        writer.finish().await.map_err(|error| error.to_string())
+    });
+    simulation.end();
+    let why = ended.expect("an answer within two seconds").unwrap_err();
+    assert!(why.contains("refused"), "{why}");
 }
 
 #[test]

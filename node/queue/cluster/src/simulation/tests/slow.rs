@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use holdfast_ledger::query;
+use holdfast_mail::MessageId;
 use tokio::time::{Instant, sleep};
 
 use crate::Replica;
@@ -142,6 +144,29 @@ fn many_large_messages_wait_for_their_turn_on_a_slow_link_for_longer_than_a_minu
     simulation.end();
     let times = times.expect("all get 250");
     assert!(times[39] > Duration::from_secs(60), "{times:?}");
+}
+
+#[test]
+fn all_senders_finish_who_are_in_the_middle_of_a_large_message_at_once() {
+    const SENDERS: usize = 300;
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 1);
+    let stored = simulation.on(0, 30_000, |replica| async move {
+        let content = Bytes::from(vec![b'x'; holdfast_storage::CHUNK_BYTES]);
+        let begin = |_| {
+            let id = MessageId::new(crate::now(), crate::random_id());
+            let mut writer = replica.bodies().begin(id);
+            writer.write(content.clone()).unwrap();
+            writer
+        };
+        let writers = Vec::from_iter((0..SENDERS).map(begin));
+        // The peers get all beginnings before any end.
+        sleep(Duration::from_secs(10)).await;
+        let ends = join_all(writers.into_iter().map(|writer| writer.finish())).await;
+        ends.iter().flatten().count()
+    });
+    simulation.end();
+    assert_eq!(stored, Some(SENDERS));
 }
 
 #[test]
