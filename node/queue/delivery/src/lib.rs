@@ -28,6 +28,7 @@
 //! | `attempt/` | what the replies to one message mean, and when the next host is tried |
 //! | `servers/` | how domains and nodes share the connections and probes of one server |
 //! | `round/` | when another node tries a server that accepts nothing from this one |
+//! | `nearest/` | when a long backlog moves to a node that is nearer to its server |
 //! | `outbox/` | when mail expires, and how bounces and notices are sent |
 //! | `outcomes.rs`, `metrics.rs` | what the history and the metrics get |
 
@@ -39,6 +40,7 @@ mod connection;
 mod domain_delivery;
 mod lease;
 pub mod metrics;
+mod nearest;
 mod outbox;
 mod outcomes;
 mod queue;
@@ -129,6 +131,11 @@ pub fn run(
         let effects = cluster.effects(|it| matches!(it, Effect::Ended { .. }));
         let ends = outcomes::follow(cluster.clone(), options.counters.clone(), effects);
         let _ends = AbortOnDropHandle::new(spawn(ends));
+        nearest::answer_searches(
+            &cluster,
+            Arc::clone(&options.servers),
+            Arc::clone(&resolver),
+        );
         let comparing = servers::compare(Arc::clone(&options.servers), cluster.clone());
         let _comparing = AbortOnDropHandle::new(spawn(comparing));
         let outbox = outbox::Outbox::new(&options, cluster.clone(), Arc::clone(&resolver));

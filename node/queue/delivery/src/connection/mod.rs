@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use holdfast_cluster_proto::NearerRequest;
 use holdfast_ledger::{AttemptResult, AttemptStatus, KvError, Seq, level, query};
 use holdfast_mail::Envelope;
 use holdfast_mail::answer::{Demand, Subject};
@@ -153,6 +154,7 @@ impl DeliveryConnection {
         self.state.counters.connections.inc();
         if let Some(slot) = &self.slot {
             slot.opened();
+            slot.placement(|it, _| it.measured(connection.round_trip()));
         }
         self.state.limit(connection.host(), connection.greeting());
     }
@@ -222,10 +224,20 @@ impl DeliveryConnection {
     async fn deliver(&self, session: Session, job: Job) -> Result<Session, Ended> {
         let seq = job.entry.seq;
         let progressed = Notify::new();
-        select! {
-            next = self.attempt(session, job, &progressed) => next,
+        let mut search = None;
+        let next = select! {
+            next = self.attempt(session, job, &progressed, &mut search) => next,
             never = self.watch(seq, &progressed) => match never {},
+        };
+        let Some((request, slot)) = search.zip(self.slot.as_ref()) else {
+            return next;
+        };
+        next?.connection.quit().await;
+        select! {
+            () = self.state.search_nearer(slot, request) => {}
+            () = self.stop.cancelled() => {}
         }
+        Err(Ended::Quit)
     }
 
     /// Tells the queue if the attempt makes no progress for long. A large message on a slow link makes progress.
@@ -255,11 +267,13 @@ impl DeliveryConnection {
         pending().await
     }
 
+    /// Sets `search` if the connection should end, and ask for a nearer node.
     async fn attempt(
         &self,
         mut session: Session,
         mut job: Job,
         progressed: &Notify,
+        search: &mut Option<NearerRequest>,
     ) -> Result<Session, Ended> {
         let state = &*self.state;
         let taken = Instant::now();
@@ -293,7 +307,11 @@ impl DeliveryConnection {
             stop: &self.stop,
             progressed,
         };
+        let begun = Instant::now();
         let mut attempt = Attempt::make(&offer, &mut session, recipients).await;
+        if let Some(slot) = &self.slot {
+            *search = state.note_reception(slot, (&job, &envelope), &attempt, begun.elapsed());
+        }
         self.learn_about_tls(&session, job.entry.seq, &attempt);
         session.failures = if attempt.has_delivered() {
             0

@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::session::Session;
 use crate::connection::{DeliveryConnection, Ended};
+use crate::nearest::placement::Reception;
 use crate::queue::dispatch::Opening;
 use crate::servers::{ServerName, SlotRequester, Wait};
 use outage::{COMPARE_AFTER, Outage, PROBE_INTERVAL};
@@ -36,12 +37,15 @@ const LAST_REPLIES_WAIT: Duration = Duration::from_secs(3);
 /// How often the domain's server is looked up again.
 const LOCATE_AGAIN: Duration = Duration::from_secs(60);
 
+/// How often the domain's part of its server's backlog is counted.
+const COUNT_AGAIN: Duration = Duration::from_secs(1);
+
 /// Why the delivery for a domain ended. The scheduler then releases the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Finish {
     /// No mail is left, or the delivery was told to stop.
     Done,
-    /// The lease goes to the node `to`, because the server accepts nothing from this node. A *flush* is a request
+    /// The lease goes to the node `to`, which is nearer, or which the server may treat better. A *flush* is a request
     /// to try all mail now. `flushes` counts them up to that decision; a later one must be repeated for the next node.
     HandOver { to: NodeId, flushes: u64 },
     /// Another domain needs the delivery slot. No mail is due before `until`, while `work_mark` stays at `mark`.
@@ -88,6 +92,7 @@ enum Task {
 
 struct DomainDelivery {
     state: Arc<DeliveryState>,
+    began: Instant,
     /// Each connection starts as a clone of this one.
     template: DeliveryConnection,
     primary: Primary,
@@ -117,6 +122,7 @@ struct Location {
     is_looking: bool,
     /// When the last look-up began. `None`: another one is due.
     looked_at: Option<Instant>,
+    counted_at: Option<Instant>,
 }
 
 /// Shows operators when the domain is tried next, until this is dropped.
@@ -154,6 +160,7 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
     let recorder = AbortOnDropHandle::new(recorder);
     let mut delivery = DomainDelivery {
         state: Arc::clone(&state),
+        began: Instant::now(),
         template: DeliveryConnection {
             state: Arc::clone(&state),
             reports,
@@ -236,6 +243,9 @@ impl DomainDelivery {
                 self.start()
             };
             self.next_try.set(wake);
+            if !stopping && !has_lapsed && state.may_move {
+                self.place_backlog();
+            }
             let is_waiting = !self.location.is_known
                 || self
                     .location
@@ -302,6 +312,40 @@ impl DomainDelivery {
         self.tasks
             .spawn(async move { Task::NextNodeChosen(chosen.await) });
         None
+    }
+
+    /// Counts the domain's part of its server's backlog, and hands the domain over if that backlog has moved.
+    fn place_backlog(&mut self) {
+        let state = &self.state;
+        let location = &mut self.location;
+        let Some(requester) = &mut location.requester else {
+            return;
+        };
+        if !matches!(self.primary, Primary::Up) {
+            location.counted_at = None;
+            return requester.set_backlog(0);
+        }
+        if (location.counted_at).is_none_or(|at| at.elapsed() >= COUNT_AGAIN) {
+            location.counted_at = Some(Instant::now());
+            requester.set_backlog(state.due_messages());
+        }
+        let node = state.better_holder(requester, self.began);
+        if let Some(settings) = node.and_then(|_| state.server()) {
+            requester.note_move(settings);
+        }
+        self.hand_over_to(node);
+    }
+
+    /// The server throttles this node, or only other nodes reach it. So no backlog moves here.
+    fn note_shut_out(&self) {
+        if let Some(requester) = self
+            .location
+            .requester
+            .as_ref()
+            .filter(|_| self.state.may_move)
+        {
+            requester.placement(|it, now| it.attempted(Reception::ShutOut, now));
+        }
     }
 
     /// Lets the messages under way end, so that the lease can go to that node.

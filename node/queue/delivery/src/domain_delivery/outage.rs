@@ -117,6 +117,9 @@ impl DomainDelivery {
         // If a connection breaks during a message, the reason may be the mailbox. The mailbox has a back-off.
         let backoff = matches!(ended, Ended::Unreachable(_)).then_some(FAILURE_BACKOFF);
         let is_rate_limit = matches!(&ended, Ended::Unreachable(why) if why.is_rate_limit());
+        if is_rate_limit {
+            self.note_shut_out();
+        }
         let (how, why, final_reply) = match ended {
             Ended::Quit => return,
             // One broken connection is no outage. The next connection shows whether the primary is down.
@@ -309,6 +312,9 @@ impl DomainDelivery {
         if let Primary::Down(outage) = &mut self.primary {
             outage.ask_at = Some(Instant::now() + ASK_OTHERS_INTERVAL);
             outage.has_asked_others = true;
+            if other.is_some() {
+                self.note_shut_out();
+            }
             self.hand_over_to(other);
         }
     }
@@ -362,6 +368,7 @@ impl DomainDelivery {
         });
         match compared {
             PeerComparison::UpFor(node) => {
+                self.note_shut_out();
                 self.hand_over_to(state.cluster().on_duty().contains(node).then_some(*node))
             }
             PeerComparison::Up => self.probe_now(),

@@ -34,6 +34,8 @@ pub(crate) struct DeliveryState {
     pub(crate) destination: Destination,
     /// The domain belongs to no customer. Its server is tried rarely, and its refusals are final.
     pub(crate) is_external: bool,
+    /// A backlog may move to a nearer node. Mail to the outside does not, also not through a relay.
+    pub(crate) may_move: bool,
     /// A level never falls, so the newest one need not be read again.
     has_newest_level: bool,
     pub(crate) lease: Lease,
@@ -72,6 +74,7 @@ impl DeliveryState {
     ) -> Self {
         let connections_max = options.connections_max.load(Ordering::Relaxed);
         Self {
+            may_move: matches!(destination.is_external(), Ok(false)),
             has_newest_level: destination.cluster.level() == level::NEWEST,
             destination,
             is_external,
@@ -387,6 +390,9 @@ impl DeliveryState {
             self.wait_for_others(&entry);
         }
         let is_my_turn = entry.round.waits_for(self.me());
+        if is_my_turn {
+            self.hand_over.lock().note_own_turn(entry.seq);
+        }
         let not_before = entry.retry_at.filter(|at| *at > clock && !is_my_turn);
         Ok(QueuedMessage {
             rcpts: rcpts.unwrap_or_default(),

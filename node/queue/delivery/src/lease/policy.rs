@@ -182,7 +182,7 @@ impl Plan {
         }
     }
 
-    /// Ranks this node last for the domain, because its server blocks this node.
+    /// Ranks this node last for the domain, because its server blocks this node, or is far away.
     pub(crate) fn handed_over(&mut self, domain: Domain, now: Instant) {
         if self.handed_over.len() == self.handed_over.capacity() {
             self.handed_over.retain(|_, at| now < *at + LAST_RANK_TIME);

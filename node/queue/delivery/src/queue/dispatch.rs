@@ -135,6 +135,10 @@ impl QueueState {
         connections > self.room(now).0
     }
 
+    pub(crate) fn connections_max(&self) -> usize {
+        self.window.max()
+    }
+
     pub(crate) fn begin_dialing(&mut self, now: Instant) {
         self.dialing.push(now);
     }

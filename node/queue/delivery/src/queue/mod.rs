@@ -455,6 +455,11 @@ impl Queue {
         self.mailboxes.forget(seq);
     }
 
+    /// The messages that are known to wait for a retry.
+    pub(super) fn retries(&self) -> usize {
+        self.retries.len()
+    }
+
     fn waits(&self) -> usize {
         self.firsts.len() + self.retries.len()
     }

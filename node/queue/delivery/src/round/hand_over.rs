@@ -72,6 +72,8 @@ pub(crate) struct HandOver {
     awaited_since: Timestamp,
     /// Awaited messages whose attempt is under way, and gets no answer.
     hanging: BTreeSet<Seq>,
+    /// Messages whose round waits for this node's attempt.
+    own_turns: BTreeSet<Seq>,
     /// Attempts under way whose content has begun, and since when.
     in_content: BTreeMap<Seq, Instant>,
     /// Since the last delivery, a slow content was not accepted.
@@ -103,6 +105,7 @@ impl HandOver {
     pub(super) fn tried(&mut self, seq: Seq, tried: AttemptOutcome, now: Instant) {
         self.forget(seq);
         self.deferred.remove(&seq);
+        self.own_turns.remove(&seq);
         self.has_waited_in_vain |= self
             .in_content
             .remove(&seq)
@@ -139,6 +142,21 @@ impl HandOver {
 
     pub(crate) fn content_begins(&mut self, seq: Seq, now: Instant) {
         self.in_content.insert(seq, now);
+    }
+
+    pub(crate) fn note_own_turn(&mut self, seq: Seq) {
+        if self.own_turns.len() < WAITS_MAX {
+            self.own_turns.insert(seq);
+        }
+    }
+
+    /// Whether the lease may move for the sake of speed: no round needs this node, and no content hangs.
+    pub(crate) fn allows_move(&self, now: Instant) -> bool {
+        self.own_turns.is_empty() && !self.has_content_for(HANG_TIME, now)
+    }
+
+    fn has_content_for(&self, time: Duration, now: Instant) -> bool {
+        self.in_content.values().any(|since| *since + time <= now)
     }
 
     /// Notes a rate-limit reply. Returns whether nothing has got through for long.
@@ -199,12 +217,7 @@ impl HandOver {
         let is_done = is_idle || self.failures >= FAILURES_MAX || !self.hanging.is_empty();
         let is_overdue = clock.since(self.awaited_since) >= STAY_MAX;
         let slow_after = if is_overdue { HANG_TIME } else { SLOW_CONTENT };
-        if !self.has_waited_in_vain
-            && self
-                .in_content
-                .values()
-                .any(|since| *since + slow_after <= now)
-        {
+        if !self.has_waited_in_vain && self.has_content_for(slow_after, now) {
             return None;
         }
         let at = if is_overdue {

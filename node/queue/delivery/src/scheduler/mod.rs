@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use super::Options;
 use crate::domain_delivery::state::DeliveryState;
 use crate::lease::policy::{Decision, ObservedLease, Plan, PolicyInputs, RENEW_INTERVAL};
+use crate::nearest;
 use pending_work::PendingWork;
 use starts::Starts;
 use tasks::TaskResult;
@@ -372,6 +373,10 @@ impl Scheduler {
         if decision != Decision::Acquire || !self.cluster.has_quorum() {
             return Ok(false);
         }
+        if lease.is_none_or(|it| it.node != me) && self.is_left_to_nearer_node(domain) {
+            self.plan.refused(domain, Instant::now());
+            return Ok(false);
+        }
         if self.external.len() >= EXTERNAL_MAX && query::is_external(&view, domain)? {
             self.plan.refused(domain, Instant::now());
             self.is_external_crowded = true;
@@ -385,6 +390,11 @@ impl Scheduler {
             return Ok(false);
         }
         Ok(true)
+    }
+
+    fn is_left_to_nearer_node(&self, domain: &Domain) -> bool {
+        let node = self.options.servers.nearer_node(&self.cluster, domain);
+        node.is_some_and(|node| nearest::may_leave_to(&self.cluster, domain, node))
     }
 
     /// Whether the domain now waits for the probes of other domains.

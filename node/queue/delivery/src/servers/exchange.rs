@@ -1,4 +1,4 @@
-//! Nodes tell each other how many connections they have, and want, to each server.
+//! Nodes tell each other how many connections they have, and want, to each server, and whether they take its backlog.
 //!
 //! This does not go through the Raft log, because it decides nothing about queued mail. A node that does not answer
 //! counts as one without connections: it has no leases either.
@@ -13,8 +13,9 @@ use holdfast_context::Cluster;
 use holdfast_mail::NodeId;
 use tokio::time::{Instant, timeout};
 
-use super::Servers;
 use super::share::Use;
+use super::{Server, Servers};
+use crate::nearest;
 
 /// How often a node asks while it has or wants several connections to a server.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -35,8 +36,11 @@ impl PeerRequest for CompareConnections {
 /// Asks and answers the other nodes, until the task is aborted.
 pub(crate) async fn compare(servers: Arc<Servers>, cluster: Cluster) {
     let answering = Arc::clone(&servers);
-    cluster.answer::<CompareConnections, _>(move |_, from, asked| {
-        let servers = answering.hear(from, asked.servers);
+    cluster.answer::<CompareConnections, _>(move |cluster, from, asked| {
+        let mut servers = answering.hear(from, asked.servers);
+        if !nearest::can_deliver(&cluster) {
+            servers.iter_mut().for_each(|it| it.takes_backlog = false);
+        }
         async move { Ok(ConnectionsReply { servers }) }
     });
     loop {
@@ -66,12 +70,16 @@ pub(crate) async fn compare(servers: Arc<Servers>, cluster: Cluster) {
 }
 
 impl Servers {
-    /// This node's use of the servers for which one connection is not enough. Forgets those that it does not use.
+    /// This node's use of the servers for which one connection is not enough, or whose backlog it has left to another
+    /// node. Forgets those that it does not use.
     fn to_compare(&self) -> Vec<ServerUse> {
         let mut all = self.all.lock();
         let now = Instant::now();
-        all.retain(|_, server| !server.share.is_unused(now));
-        let busy = all.iter().filter(|(_, it)| it.share.needs_several());
+        all.retain(|_, it| !it.share.is_unused(now) || !it.placement.is_unused(now));
+        let has_moved = |server: &Server| server.placement.nearer_node(now).is_some();
+        let mut moved = self.moved.lock();
+        moved.retain(|_, name| all.get(name).is_some_and(has_moved));
+        let busy = (all.iter()).filter(|(_, it)| it.share.needs_several() || has_moved(it));
         busy.map(|(name, it)| to_wire(name.clone(), it.share.own_use(now)))
             .collect()
     }
@@ -91,7 +99,13 @@ impl Servers {
             server.share.hear(from, usage, now);
             server.crowded.notify_waiters();
             server.wake_next();
-            to_wire(heard.server, server.share.own_use(now))
+            if heard.takes_backlog && server.placement.confirmed(from, now) {
+                server.share.waiting().for_each(|wake| wake.notify_one());
+            }
+            ServerUse {
+                takes_backlog: server.placement.takes_backlog(now),
+                ..to_wire(heard.server, server.share.own_use(now))
+            }
         };
         heard.into_iter().map(answer).collect()
     }
@@ -102,5 +116,6 @@ fn to_wire(server: String, usage: Use) -> ServerUse {
         server,
         connections: u32::try_from(usage.connections).unwrap_or(u32::MAX),
         claims: u32::try_from(usage.claims).unwrap_or(u32::MAX),
+        takes_backlog: false,
     }
 }

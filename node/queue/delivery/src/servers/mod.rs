@@ -7,18 +7,21 @@ mod exchange;
 pub(crate) mod probes;
 mod share;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_mail::Domain;
+use holdfast_context::Cluster;
+use holdfast_mail::{Domain, NodeId};
+use holdfast_transport::primary::server::Server as Settings;
 use holdfast_transport::primary::target::Destination;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use crate::nearest::placement::BacklogPlacement;
 use crate::queue::mailboxes::Provider;
 pub(super) use exchange::compare;
 pub(super) use share::Wait;
@@ -69,13 +72,17 @@ impl ServerName {
 #[derive(Debug, Default)]
 pub(super) struct Servers {
     all: Mutex<BTreeMap<String, Server>>,
+    /// The servers whose backlog this node leaves to a nearer one, by their domains' settings. So the scheduler needs
+    /// no DNS. Lock order: `all` first.
+    moved: Mutex<HashMap<Settings, String>>,
     /// Notified when a domain waits for a slot, and the other nodes' counts are stale.
     needs_comparison: Notify,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Server {
     share: Share<Arc<Notify>>,
+    placement: BacklogPlacement,
     /// Wakes idle sessions: another domain or node may want their slots.
     crowded: Arc<Notify>,
 }
@@ -101,6 +108,27 @@ impl Servers {
         server.wake_next();
         Some(result)
     }
+
+    pub(super) fn placement<T>(
+        &self,
+        server: &ServerName,
+        change: impl FnOnce(&mut BacklogPlacement, Instant) -> T,
+    ) -> T {
+        let mut all = self.all.lock();
+        let server = all.entry(server.text.clone()).or_default();
+        change(&mut server.placement, Instant::now())
+    }
+
+    /// The nearer node to which this one leaves the backlog of the domain's server.
+    pub(super) fn nearer_node(&self, cluster: &Cluster, domain: &Domain) -> Option<NodeId> {
+        if self.moved.lock().is_empty() {
+            return None;
+        }
+        let settings = Settings::of_domain(cluster, domain)?;
+        let all = self.all.lock();
+        let server = all.get(self.moved.lock().get(&settings)?)?;
+        server.placement.nearer_node(Instant::now())
+    }
 }
 
 /// Requests connection slots for one domain at its server. Dropping it withdraws an open request.
@@ -112,6 +140,8 @@ pub(super) struct SlotRequester {
     /// Notified when the domain's turn may have come.
     wake: Arc<Notify>,
     is_waiting: bool,
+    /// The domain's part of the server's backlog.
+    backlog: u64,
 }
 
 impl SlotRequester {
@@ -134,7 +164,28 @@ impl SlotRequester {
             domain,
             wake,
             is_waiting: false,
+            backlog: 0,
         }
+    }
+
+    pub(super) fn placement<T>(
+        &self,
+        change: impl FnOnce(&mut BacklogPlacement, Instant) -> T,
+    ) -> T {
+        self.servers.placement(&self.server, change)
+    }
+
+    pub(super) fn set_backlog(&mut self, messages: u64) {
+        let before = std::mem::replace(&mut self.backlog, messages);
+        if before != messages {
+            self.placement(|placement, _| placement.count(before, messages));
+        }
+    }
+
+    /// Leaves all domains with these settings to the nearer node, for as long as it takes the backlog.
+    pub(super) fn note_move(&self, settings: Settings) {
+        let server = self.server.text.clone();
+        self.servers.moved.lock().insert(settings, server);
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -146,10 +197,7 @@ impl SlotRequester {
         let name = &self.server.text;
         let now = Instant::now();
         let mut all = self.servers.all.lock();
-        let server = all.entry(name.clone()).or_insert_with(|| Server {
-            share: Share::default(),
-            crowded: Arc::default(),
-        });
+        let server = all.entry(name.clone()).or_default();
         server.share.set_ceiling(self.ceiling);
         let taken = server.share.take(&self.domain, &self.wake, now);
         if taken.is_err() && !self.is_waiting {
@@ -163,7 +211,7 @@ impl SlotRequester {
         Ok(ConnectionSlot {
             id: taken?,
             servers: Arc::clone(&self.servers),
-            server: name.clone(),
+            server: self.server.clone(),
             crowded: Arc::clone(&server.crowded),
         })
     }
@@ -184,6 +232,7 @@ impl SlotRequester {
 impl Drop for SlotRequester {
     fn drop(&mut self) {
         self.withdraw();
+        self.set_backlog(0);
     }
 }
 
@@ -191,32 +240,40 @@ impl Drop for SlotRequester {
 pub(super) struct ConnectionSlot {
     id: SlotId,
     servers: Arc<Servers>,
-    server: String,
+    pub(super) server: ServerName,
     crowded: Arc<Notify>,
 }
 
 impl ConnectionSlot {
+    pub(super) fn placement<T>(
+        &self,
+        change: impl FnOnce(&mut BacklogPlacement, Instant) -> T,
+    ) -> T {
+        self.servers.placement(&self.server, change)
+    }
+
     /// The server has accepted the session.
     pub(super) fn opened(&self) {
         self.servers
-            .change(&self.server, |share, now| share.opened(self.id, now));
+            .change(&self.server.text, |share, now| share.opened(self.id, now));
     }
 
     pub(super) fn progressed(&self) {
-        self.servers
-            .change(&self.server, |share, now| share.progressed(self.id, now));
+        self.servers.change(&self.server.text, |share, now| {
+            share.progressed(self.id, now)
+        });
     }
 
     /// The server has refused the connection. Returns its limit, if others are open.
     pub(super) fn refused(&self) -> Option<usize> {
-        self.servers.change(&self.server, Share::refused)?
+        self.servers.change(&self.server.text, Share::refused)?
     }
 
     /// Whether the session must close now, between two messages.
     pub(super) fn should_close(&self, is_idle: bool) -> bool {
         let should_close = |share: &mut Share<_>, now| share.should_close(self.id, is_idle, now);
         self.servers
-            .change(&self.server, should_close)
+            .change(&self.server.text, should_close)
             .unwrap_or(false)
     }
 
@@ -235,6 +292,6 @@ impl ConnectionSlot {
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.servers
-            .change(&self.server, |share, _| share.release(self.id));
+            .change(&self.server.text, |share, _| share.release(self.id));
     }
 }

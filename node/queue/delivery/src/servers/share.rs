@@ -131,6 +131,10 @@ impl<W: Clone> Share<W> {
         self.next_waiting(now).map(|(_, wake)| wake)
     }
 
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &W> {
+        self.waiting.iter().map(|(_, wake)| wake)
+    }
+
     pub(super) fn progressed(&mut self, id: SlotId, now: Instant) {
         if let Some(slot) = self.slots.get_mut(&id) {
             slot.progressed_at = now;

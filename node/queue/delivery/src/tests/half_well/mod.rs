@@ -5,8 +5,9 @@
 //! The simulated network has no name servers, so none of them is bad here.
 //!
 //! `servers.rs` is the world outside, `people.rs` acts, and `rules.rs` judges. `seeds.rs` mixes all this with the other
-//! faults, and `stories.rs` and `rounds.rs` tell one case at a time.
+//! faults, and `stories.rs`, `rounds.rs` and `distance.rs` tell one case at a time.
 
+mod distance;
 mod people;
 mod rounds;
 mod rules;

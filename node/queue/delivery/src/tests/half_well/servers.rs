@@ -30,6 +30,9 @@ pub(super) const FULL: &str = "full";
 /// Refuses each message, in words that do not name a mailbox.
 pub(super) const SPAM: &str = "spam";
 
+/// Stands for the message in a transaction that only asks about a recipient.
+const CALLOUT: MessageId = MessageId(0);
+
 const TARPIT: Duration = Duration::from_secs(30);
 
 const GREYLISTING_MS: u64 = 10_000;
@@ -57,6 +60,12 @@ pub(super) enum Barrier {
     NoGreeting,
     /// Its connections end when the content is to begin.
     NoContent,
+    /// The host's mail is deferred, as by greylisting that never ends.
+    Greylisted(Step),
+    /// The host gets a rate limit once the servers have this many messages.
+    ThrottledAfter(usize),
+    /// Each message of the host takes a second longer.
+    Delayed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +87,15 @@ async fn objection(step: Step) -> Option<String> {
             Some(random_refusal(seed))
         }
         (Barrier::Throttled, Step::Sender) => Some("451 4.7.650 not now".to_owned()),
+        (Barrier::ThrottledAfter(messages), Step::Sender) => {
+            let is_over = world(|it| it.servers.arrivals.len() >= messages);
+            is_over.then(|| "451 4.7.650 not now".to_owned())
+        }
+        (Barrier::Greylisted(at), _) if at == step => Some("451 4.7.1 Greylisted".to_owned()),
+        (Barrier::Delayed, Step::Content) => {
+            sleep(Duration::from_secs(1)).await;
+            None
+        }
         (barrier @ (Barrier::Tarpit | Barrier::Slow), Step::Recipient) => {
             sleep(TARPIT).await;
             (barrier == Barrier::Tarpit).then(|| random_refusal(0))
@@ -110,8 +128,13 @@ pub(super) struct Servers {
     pub(super) refusals_left: Option<usize>,
     /// How long the servers take to answer the end of a message.
     pub(super) answer_ms: u64,
+    /// From each host to the servers.
+    pub(super) round_trips_ms: [u64; HOSTS],
     /// The host of each session.
     pub(super) sessions: Vec<usize>,
+    /// The sessions that are open now, and the most at any time.
+    open: usize,
+    pub(super) open_max: usize,
     /// Each RCPT.
     pub(super) tries: Vec<Transaction>,
     /// Each end of a message.
@@ -157,6 +180,12 @@ impl Servers {
         }
     }
 
+    fn session_begins(&mut self) {
+        self.sessions.push(host());
+        self.open += 1;
+        self.open_max = self.open_max.max(self.open);
+    }
+
     fn count_refusal(&mut self) {
         self.refusals_left = self.refusals_left.map(|left| left - 1);
         if self.refusals_left.take_if(|left| *left == 0).is_some() {
@@ -197,9 +226,13 @@ async fn accept(
 ) {
     while let Some(stream) = connections.recv().await {
         if world(|it| it.servers.is_reached_by(host())) {
-            world(|it| it.servers.sessions.push(host()));
-            // The node may close the connection at any time.
-            tokio::spawn(serve(stream, cluster.view(), history.clone()));
+            world(|it| it.servers.session_begins());
+            let session = serve(stream, cluster.view(), history.clone());
+            tokio::spawn(async move {
+                // The node may close the connection at any time.
+                let _closed = session.await;
+                world(|it| it.servers.open -= 1);
+            });
         }
     }
 }
@@ -212,9 +245,14 @@ async fn serve(stream: DuplexStream, dialed: View, history: Shared) -> std::io::
     if barrier() == Some(Barrier::NoGreeting) {
         return read_line(&mut stream).await.map(drop);
     }
+    round_trip().await;
     stream.write_all(b"220 primary.example\r\n").await?;
     loop {
         let line = read_line(&mut stream).await?;
+        // Pipelined commands share one round trip.
+        if stream.buffer().is_empty() {
+            round_trip().await;
+        }
         let objection = match &line[..4] {
             "MAIL" => objection(Step::Sender).await,
             "RCPT" => objection(Step::Recipient).await,
@@ -235,7 +273,7 @@ async fn serve(stream: DuplexStream, dialed: View, history: Shared) -> std::io::
                 let envid = line
                     .split_whitespace()
                     .find_map(|it| it.strip_prefix("ENVID="));
-                id = envid.and_then(|id| id.parse().ok());
+                id = envid.map_or(Some(CALLOUT), |id| id.parse().ok());
                 accepted = None;
                 "250 2.1.0 ok"
             }
@@ -281,6 +319,7 @@ async fn receive(
     while !content.ends_with("\r\n.\r\n") {
         content += &read_line(stream).await?;
     }
+    round_trip().await;
     if let Some(reply) = objection(Step::Content).await {
         return stream.write_all(format!("{reply}\r\n").as_bytes()).await;
     }
@@ -303,6 +342,12 @@ async fn receive(
     stream.write_all(b"250 2.0.0 taken\r\n").await?;
     world(|it| it.servers.answered.insert(id));
     Ok(())
+}
+
+async fn round_trip() {
+    if let ms @ 1.. = world(|it| it.servers.round_trips_ms[host()]) {
+        sleep(Duration::from_millis(ms)).await;
+    }
 }
 
 async fn read_line(stream: &mut BufReader<DuplexStream>) -> std::io::Result<String> {

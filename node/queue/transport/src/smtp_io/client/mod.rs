@@ -65,6 +65,7 @@ pub struct Connection {
     /// The session is for mail of this client.
     client: Option<OriginalClient>,
     client_known: ClientKnown,
+    round_trip: Duration,
     /// Another host or address is left to try.
     pub has_others: bool,
     /// The node's shared list of the servers at which BDAT has failed.
@@ -108,6 +109,11 @@ impl Connection {
 
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The time of the server's fastest reply while the session was opened. Unlike TCP's figure, it includes proxies.
+    pub fn round_trip(&self) -> Duration {
+        self.round_trip
     }
 
     pub fn greeting(&self) -> &str {
@@ -242,6 +248,8 @@ struct Driver {
     /// The number of the session's current wait, and its deadline.
     deadline: Option<(u64, Instant)>,
     wait_max: Duration,
+    /// The shortest time from a write to the next read.
+    fastest_reply: Duration,
 }
 
 enum Progress {
@@ -265,6 +273,7 @@ impl Driver {
             input: vec![0; INPUT_BYTES].into(),
             deadline: None,
             wait_max,
+            fastest_reply: Duration::MAX,
         }
     }
 
@@ -279,6 +288,7 @@ impl Driver {
             Step::Idle => {
                 self.wait_max = Duration::MAX;
                 Ok(Connection {
+                    round_trip: self.fastest_reply,
                     driver: self,
                     stream,
                     address,
@@ -300,12 +310,19 @@ impl Driver {
 
     /// Does the steps of the session that need only I/O. Returns the next one that needs more.
     async fn drive(&mut self, stream: &mut dyn Duplex, content: &mut impl Content) -> Step {
+        let mut written_at = None;
         loop {
             match self.session.next() {
-                Step::Write(bytes) => self.write(stream, &bytes).await,
+                Step::Write(bytes) => {
+                    written_at = Some(Instant::now());
+                    self.write(stream, &bytes).await;
+                }
                 Step::NeedInput => {
                     let deadline = self.deadline();
                     self.read_until(stream, deadline).await;
+                    if let Some(at) = written_at.take() {
+                        self.fastest_reply = self.fastest_reply.min(at.elapsed());
+                    }
                 }
                 Step::NeedBody => match timeout(CONTENT_TIMEOUT, content.next()).await {
                     Ok(Ok(Some(chunk))) => {
