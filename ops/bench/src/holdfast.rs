@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use crate::child::{
     Guard, cpu_time, free_ports, memory_mb, run, signal_to, wait_for, wait_for_greeting,
 };
-use crate::network::{Machine, Network, RoundTrips};
+use crate::network::{Machine, Network, RoundTrips, SITES};
 use crate::{DOMAIN, Server};
 
 /// A line for each message, as Postfix writes.
@@ -27,7 +27,7 @@ pub(crate) struct Sandbox {
     /// The nodes that the benchmark has started itself; before the rest, so that they stop first.
     started: Vec<Guard>,
     _dev: Option<Guard>,
-    network: Option<Network>,
+    pub(crate) network: Option<Network>,
     dir: tempfile::TempDir,
 }
 
@@ -115,14 +115,14 @@ impl Sandbox {
     }
 
     /// Starts a node at each site. The first one creates the cluster, and so leads.
-    pub(crate) fn start_far_apart(
+    pub(crate) fn start_far_apart<const N: usize>(
         binary: &Path,
         scratch: &Path,
-        round_trips: RoundTrips,
+        round_trips: RoundTrips<N>,
     ) -> io::Result<Self> {
         let dir = tempfile::tempdir_in(scratch)?;
         let network = Network::start(round_trips)?;
-        let machines = network.machines.iter().zip(1..);
+        let machines = network.machines.iter().zip(1..=SITES);
         let nodes = machines.map(|(machine, number)| Node::configure(dir.path(), number, machine));
         let mut sandbox = Self {
             binary: binary.to_owned(),
@@ -200,6 +200,13 @@ impl Sandbox {
         let leads = |node: &usize| status["nodes"][*node]["role"] == "leader";
         let leader = (0..self.nodes.len()).find(leads);
         leader.ok_or_else(|| io::Error::other("no node leads"))
+    }
+
+    pub(crate) fn node_ids(&self) -> io::Result<Vec<u64>> {
+        let status = self.status()?;
+        let id = |node: usize| status["nodes"][node]["id"].as_str()?.parse().ok();
+        let ids: Option<_> = (0..self.nodes.len()).map(id).collect();
+        ids.ok_or_else(|| io::Error::other("the status has no ids of nodes"))
     }
 
     /// The last entry that a node has applied; 0 if it does not answer.

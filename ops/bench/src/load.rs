@@ -13,7 +13,7 @@ use crate::child::{Guard, wait_for_greeting};
 use crate::{DOMAIN, SESSIONS};
 
 /// A drain that makes no progress for so long has failed.
-const STALL_MAX: Duration = Duration::from_secs(120);
+pub(crate) const STALL_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Connections {

@@ -6,6 +6,7 @@ mod checks;
 mod child;
 mod counts;
 mod depth;
+mod drain;
 mod holdfast;
 mod lists;
 mod load;
@@ -14,6 +15,7 @@ mod machine;
 mod mix;
 mod network;
 mod postfix;
+mod primary;
 mod regions;
 mod report;
 mod senders;
@@ -69,6 +71,8 @@ struct Options {
     listed_domains: u32,
     #[command(flatten)]
     depth: depth::Sizes,
+    #[command(flatten)]
+    drain: drain::Backlogs,
 }
 
 impl Options {
@@ -93,10 +97,12 @@ enum Step {
     Checks,
     /// Delivery rate, to 1,000 mailboxes and to one.
     Delivery,
-    /// Holdfast on three continents: the wait for the 250 at each node, and the delivery rate.
+    /// Holdfast on three continents: the wait for the 250 at each node.
     Regions,
     /// The mix on three continents: the wait for the 250 at each node.
     RegionsMix,
+    /// A backlog for a primary in one place, with STARTTLS: from each continent, and in many domains.
+    Drain,
     /// Sites that are 100 ms apart, of which one loses packets: the wait for each size of the mix, and catching up.
     Loss,
     /// `domain list` and `domain export` with many domains.
@@ -196,6 +202,7 @@ fn measure(options: &Options) -> io::Result<Report> {
             Step::RegionsMix => {
                 regions::measure(options, scratch.path(), regions::mix, &mut report)?
             }
+            Step::Drain => drain::measure(options, scratch.path(), &mut report)?,
             Step::Loss => loss::measure(options, scratch.path(), &mut report)?,
             Step::Lists => lists::domains(options, scratch.path(), &mut report)?,
             Step::Search => lists::search(options, scratch.path(), &mut report)?,

@@ -2,10 +2,13 @@
 //! would on the internet. Only the processor limits their speed.
 //!
 //! Each machine is a network namespace with two devices. A TUN device leads to the other machines, and this process
-//! carries its packets. A veth pair without delay leads to the benchmark, which is the senders and the primary.
+//! carries its packets. A veth pair without delay leads to the benchmark, which is the senders, and
+//! the primary unless that has a machine of its own.
 
+use std::fs::File;
 use std::io::{self, Read};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::fd::AsFd;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -14,14 +17,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tun_tap::{Iface, Mode};
 
 use crate::child::{Guard, run};
+use crate::senders::joined;
 
+/// The sites with a node. They come first.
 pub(crate) const SITES: usize = 3;
 
 /// Between the sites, milliseconds.
-pub(crate) type RoundTrips = [[u64; SITES]; SITES];
+pub(crate) type RoundTrips<const N: usize = SITES> = [[u64; N]; N];
 
 /// Debian's default. It is set on the routes, because a namespace inherits the default of its host, and may not be
 /// allowed to change it. A program can still choose another one for an open connection.
@@ -35,7 +41,7 @@ const DESTINATION_AT: usize = 19;
 pub(crate) struct Network {
     pub(crate) machines: Vec<Machine>,
     /// The share of the packets to and from each site that are dropped.
-    losses: Arc<Mutex<[f64; SITES]>>,
+    losses: Arc<Mutex<Vec<f64>>>,
 }
 
 pub(crate) struct Machine {
@@ -52,14 +58,14 @@ pub(crate) struct Machine {
 type InTransit = (Instant, Vec<u8>);
 
 impl Network {
-    pub(crate) fn start(round_trips: RoundTrips) -> io::Result<Self> {
-        let started: io::Result<Vec<_>> = (0..SITES).map(Machine::start).collect();
+    pub(crate) fn start<const N: usize>(round_trips: RoundTrips<N>) -> io::Result<Self> {
+        let started: io::Result<Vec<_>> = (0..N).map(Machine::start).collect();
         let (machines, devices): (Vec<_>, Vec<_>) = started?.into_iter().unzip();
-        let losses = Arc::new(Mutex::new([0.0; SITES]));
+        let losses = Arc::new(Mutex::new(vec![0.0; N]));
         for (from, device) in devices.iter().enumerate() {
             let lines = Vec::from_iter(devices.iter().cloned().map(line_to));
             let (device, losses) = (device.clone(), losses.clone());
-            thread::spawn(move || carry(&device, from, &lines, round_trips[from], &losses));
+            thread::spawn(move || carry(&device, from, &lines, &round_trips[from], &losses));
         }
         Ok(Self { machines, losses })
     }
@@ -75,8 +81,8 @@ fn carry(
     device: &Iface,
     from: usize,
     lines: &[Sender<InTransit>],
-    round_trips: [u64; SITES],
-    losses: &Mutex<[f64; SITES]>,
+    round_trips: &[u64],
+    losses: &Mutex<Vec<f64>>,
 ) {
     let mut packet = [0; PACKET_BYTES_MAX];
     while let Ok(bytes) = device.recv(&mut packet) {
@@ -85,8 +91,11 @@ fn carry(
         let Some(line) = lines.get(to).filter(|_| is_ipv4) else {
             continue;
         };
-        let losses = *losses.lock();
-        if fastrand::f64() >= losses[from] + losses[to] {
+        let loss = {
+            let losses = losses.lock();
+            losses[from] + losses[to]
+        };
+        if fastrand::f64() >= loss {
             let due = Instant::now() + Duration::from_millis(round_trips[to]) / 2;
             let _machine_is_gone = line.send((due, packet[..bytes].to_vec()));
         }
@@ -138,6 +147,17 @@ impl Machine {
             run(machine.command("ip").args(line.split(' ')))?;
         }
         Ok((machine, Arc::new(device)))
+    }
+
+    /// Opens a port of this machine. A socket stays in the namespace in which it was made.
+    pub(crate) fn listen(&self, address: SocketAddr) -> io::Result<TcpListener> {
+        let namespace = File::open(format!("/proc/{}/ns/net", self.keeper.0.id()))?;
+        thread::scope(|scope| {
+            joined(scope.spawn(|| {
+                move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+                TcpListener::bind(address)
+            }))
+        })
     }
 
     /// A command that runs on this machine.

@@ -9,7 +9,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::child::{Guard, cpu_time, free_ports, memory_mb, run, wait_for, wait_for_greeting};
-use crate::{DOMAIN, Server};
+use crate::network::Machine;
+use crate::{DOMAIN, Server, tls};
 
 pub(crate) struct Instance {
     etc: PathBuf,
@@ -21,6 +22,38 @@ pub(crate) struct Instance {
 
 impl Instance {
     pub(crate) fn start(scratch: &Path) -> io::Result<Self> {
+        let smtp = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
+        let primary = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
+        Self::start_with(Command::new("postfix"), scratch, smtp, primary)
+    }
+
+    /// Delivers the mail of all subdomains too, with STARTTLS, over so many connections that it re-uses.
+    pub(crate) fn start_at(
+        machine: &Machine,
+        scratch: &Path,
+        primary: SocketAddr,
+        connections: usize,
+    ) -> io::Result<Self> {
+        let smtp = SocketAddr::from((machine.near, 25));
+        let instance = Self::start_with(machine.command("postfix"), scratch, smtp, primary)?;
+        let master = instance.etc.join("master.cf");
+        let services = fs::read_to_string(&master)? + "tlsproxy unix - - n - 0 tlsproxy\n";
+        fs::write(master, services)?;
+        instance.set(&[
+            "smtp_tls_security_level = may",
+            "smtp_tls_connection_reuse = yes",
+            &format!("relay_destination_concurrency_limit = {connections}"),
+            &format!("relay_initial_destination_concurrency = {connections}"),
+        ])?;
+        Ok(instance)
+    }
+
+    fn start_with(
+        mut postfix: Command,
+        scratch: &Path,
+        smtp: SocketAddr,
+        primary: SocketAddr,
+    ) -> io::Result<Self> {
         // Its processes drop their privileges and must get through.
         fs::set_permissions(scratch, fs::Permissions::from_mode(0o755))?;
         let dir = tempfile::tempdir_in(scratch)?;
@@ -33,28 +66,9 @@ impl Instance {
         if !status.success() {
             return Err(io::Error::other("chown failed: run the benchmark as root"));
         }
-        let smtp = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
-        let primary = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
         let log = dir.path().join("maillog");
-        // The kind of key that a node makes for itself.
         let identity = etc.join("identity.pem");
-        let mut openssl = Command::new("openssl");
-        openssl.args([
-            "req",
-            "-x509",
-            "-noenc",
-            "-subj",
-            "/CN=postfix.holdfast.test",
-        ]);
-        openssl.args([
-            "-newkey",
-            "ec",
-            "-pkeyopt",
-            "ec_paramgen_curve:P-256",
-            "-keyout",
-            "-",
-        ]);
-        fs::write(&identity, run(&mut openssl)?)?;
+        fs::write(&identity, tls::new_identity()?)?;
         fs::write(
             etc.join("main.cf"),
             format!(
@@ -78,7 +92,7 @@ impl Instance {
                  smtpd_recipient_restrictions =\n\
                  smtpd_client_connection_count_limit = 0\n\
                  smtpd_peername_lookup = no\n\
-                 transport_maps = inline:{{ {DOMAIN}=relay:[127.0.0.1]:{port} }}\n\
+                 relay_transport = relay:[{host}]:{port}\n\
                  smtpd_tls_security_level = may\n\
                  smtpd_tls_chain_files = {identity}\n\
                  default_process_limit = 200\n\
@@ -94,6 +108,7 @@ impl Instance {
                 dir = dir.path().display(),
                 log = log.display(),
                 identity = identity.display(),
+                host = primary.ip(),
                 port = primary.port(),
             ),
         )?;
@@ -132,7 +147,7 @@ impl Instance {
             opendkim: None,
             dir,
         };
-        instance.postfix("start")?;
+        run(postfix.arg("-c").arg(&instance.etc).arg("start"))?;
         wait_for_greeting(smtp, Duration::from_secs(20))?;
         Ok(instance)
     }

@@ -1,4 +1,4 @@
-//! Holdfast on three continents. Senders and the primary are next to the node that they talk to.
+//! Holdfast on three continents. Senders are next to the node that they talk to.
 
 use std::io;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::network::RoundTrips;
 use crate::report::{Better, Report};
 use crate::senders::{Senders, in_parallel, timed};
 use crate::side_by_side::Turn;
-use crate::{Options, Server, drain, machine, rate};
+use crate::{Options, Server, machine, rate};
 
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];
 
@@ -49,7 +49,6 @@ pub(crate) fn measure(
     Ok(())
 }
 
-/// The usual message, accepted and then delivered.
 pub(crate) fn small(
     name: &str,
     server: &mut dyn Server,
@@ -57,17 +56,7 @@ pub(crate) fn small(
     to: &mut Report,
 ) -> io::Result<()> {
     let senders = Senders::usual(messages / 16);
-    send_in_each_region(name, server, "regions", senders, to)?;
-    let more = Senders {
-        sessions: 600,
-        ..Senders::usual(messages)
-    };
-    more.send(&server.addresses())?;
-    let queued = senders.messages * REGIONS.len() + more.messages;
-    let took = drain(server, queued)?;
-    let key = "regions: deliver to 1,000 mailboxes, 1/s";
-    to.add(key, Better::More, name, rate(queued - 1, took));
-    Ok(())
+    send_in_each_region(name, server, "regions", senders, to)
 }
 
 /// The mail stays queued, so no cluster deletes bodies during the other's turn.

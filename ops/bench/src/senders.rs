@@ -20,6 +20,8 @@ pub(crate) struct Senders<'a> {
     pub(crate) contents: &'a Contents,
     pub(crate) sessions: usize,
     pub(crate) mailboxes: usize,
+    /// The messages go to these domains in turn. Without any, they go to the usual one.
+    pub(crate) domains: &'a [String],
     pub(crate) connections: Connections,
     pub(crate) starttls: bool,
     /// Before each message, a session pauses for a changing part of this time.
@@ -51,6 +53,7 @@ impl Senders<'_> {
             contents: &USUAL,
             sessions: SESSIONS,
             mailboxes: 1000,
+            domains: &[],
             connections: Connections::Reused,
             starttls: false,
             pause_max: Duration::ZERO,
@@ -92,7 +95,9 @@ impl Senders<'_> {
                 self.contents.get(next.fetch_add(1, Ordering::Relaxed)),
             ]
             .concat();
-            let mailbox = format!("user{}@{DOMAIN}", number % self.mailboxes);
+            let turn = number.checked_rem(self.domains.len());
+            let domain = turn.map_or(DOMAIN, |turn| &self.domains[turn]);
+            let mailbox = format!("user{}@{domain}", number % self.mailboxes);
             waits.push(session.send_to("sender@elsewhere.example", &mailbox, &data)?);
             match self.connections {
                 Connections::Reused => open = Some(session),
