@@ -15,8 +15,10 @@ use holdfast_net::node_finder::NodeFinder;
 use holdfast_operations::{Error, Kind};
 use holdfast_system::spawn;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
 
 use super::error::ServeError;
+use super::join_progress::{JoinProgress, Lacking};
 use super::node::Node;
 use super::permissions;
 use super::settings::ClientSettings;
@@ -26,7 +28,7 @@ use crate::services::{Prerequisites, RunningMember};
 const DNS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How often an operator is told how far a new member has caught up.
-const PROGRESS_EVERY: Duration = Duration::from_millis(250);
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Answers `cluster init` or `cluster join`. Sets `member` on success.
@@ -177,43 +179,40 @@ async fn catch_up(
         let _is_gone = progress.send(report).await;
     };
     send_progress(Ok(step("admitted, certificate received"))).await;
-    let promotion = membership::promote(&cluster, &members);
-    tokio::pin!(promotion);
-    let mut ticks = tokio::time::interval(PROGRESS_EVERY);
-    let mut last = (0, 0);
-    loop {
-        tokio::select! {
-            promoted = &mut promotion => {
-                let end = match promoted {
-                    Ok(()) => {
-                        // The next command finds a node that is ready.
-                        cluster.test_anew().await;
-                        Ok(Progress { done: true, ..step("voter") })
-                    }
-                    Err(error) => {
-                        tracing::error!("this node is not a voter yet: {error}");
-                        let mut error = Error::from(error);
-                        error.kind = Kind::InDoubt;
-                        Err(error)
-                    }
-                };
-                send_progress(end).await;
-                return;
-            }
-            _ = ticks.tick() => {
-                let status = cluster.status();
-                let have = status.applied.map_or(0, |log| log.index);
-                let all = status.last_log.map_or(0, |log| log.index).max(have);
-                if (have, all) != last {
-                    last = (have, all);
-                    send_progress(Ok(Progress {
-                        done_units: have,
-                        all_units: all,
-                        unit: "entries".into(),
-                        ..step("catching up as learner")
-                    })).await;
-                }
-            }
+    let show_progress = async {
+        let mut copying = JoinProgress::default();
+        loop {
+            sleep(PROGRESS_EVERY).await;
+            let Some(lacking) = Lacking::ask(&cluster).await else {
+                continue;
+            };
+            let progress = copying.advance(lacking, Instant::now());
+            send_progress(Ok(Progress {
+                node_id,
+                ..progress
+            }))
+            .await;
         }
-    }
+    };
+    let promoted = tokio::select! {
+        promoted = membership::promote(&cluster, &members) => promoted,
+        never = show_progress => never,
+    };
+    let end = match promoted {
+        Ok(()) => {
+            // The next command finds a node that is ready.
+            cluster.test_anew().await;
+            Ok(Progress {
+                done: true,
+                ..step("voter")
+            })
+        }
+        Err(error) => {
+            tracing::error!("this node is not a voter yet: {error}");
+            let mut error = Error::from(error);
+            error.kind = Kind::InDoubt;
+            Err(error)
+        }
+    };
+    send_progress(end).await;
 }

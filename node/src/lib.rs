@@ -26,6 +26,7 @@ mod cluster_options;
 mod consensus_threads;
 mod error;
 mod join;
+mod join_progress;
 mod listeners;
 mod node;
 pub mod permissions;

@@ -1,6 +1,9 @@
 //! The progress of work that takes a while: one line for each step.
 
+use std::time::Duration;
+
 use holdfast_admin_proto::Progress;
+use holdfast_mail::readable::span_in_words;
 use tonic::{Response, Status, Streaming};
 
 use crate::client;
@@ -42,9 +45,12 @@ pub(crate) async fn follow(
 
 fn progress_line(step: &Progress) -> String {
     let text = output::plain(&step.step);
+    let left = step.seconds_left.map(Duration::from_secs);
+    let left = left.map(|time| format!(", about {} left", span_in_words(time)));
+    let left = left.unwrap_or_default();
     match step.all_units {
         0 => text,
-        all => format!("{text}: {} of {all} {}", step.done_units, step.unit),
+        all => format!("{text}: {} of {all} {}{left}", step.done_units, step.unit),
     }
 }
 
@@ -62,6 +68,11 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(progress_line(&step), "copying bodies: 3 of 12 bodies");
+        let timed = Progress {
+            seconds_left: Some(250),
+            ..step
+        };
+        assert!(progress_line(&timed).ends_with("12 bodies, about 4 minutes left"));
         let step = Progress {
             step: "voter".into(),
             ..Default::default()

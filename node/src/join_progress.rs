@@ -1,0 +1,90 @@
+//! How much of the cluster's mail a new member has copied, and how long the rest will take.
+//!
+//! A new member replays the log, in which each message comes with its body. Or it gets a snapshot of all envelopes,
+//! and then fetches the bodies. Both ways are counted in messages.
+
+use holdfast_admin_proto::Progress;
+use holdfast_cluster_proto::MemberStatus;
+use holdfast_context::Cluster;
+use tokio::time::Instant;
+
+/// What a new member still has to copy.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lacking {
+    /// The queue, as a voter knows it.
+    queued: u64,
+    /// The messages of which this node lacks the envelope or the body. Finished messages can have a body too.
+    messages: u64,
+}
+
+impl Lacking {
+    /// `None`: no voter answers, or this node does not know yet which bodies it lacks.
+    pub(super) async fn ask(cluster: &Cluster) -> Option<Self> {
+        let reports = cluster.reports().await;
+        let statuses = reports.iter().filter_map(|it| it.status.as_ref().ok());
+        let own = (statuses.clone()).find(|it| it.node_id == cluster.me().id.0)?;
+        let voters = statuses.filter(|it| it.voter);
+        let newest = voters.max_by_key(|it| it.applied.map(|log| log.index))?;
+        let queued = |status: &MemberStatus| status.tally.map_or(0, |it| it.held);
+        (!own.bodies_unchecked).then(|| Self {
+            queued: queued(newest),
+            messages: queued(newest).saturating_sub(queued(own)) + own.bodies_missing,
+        })
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct JoinProgress {
+    /// The most messages that this node has lacked, and when that was last so.
+    most: Option<(u64, Instant)>,
+}
+
+impl JoinProgress {
+    pub(super) fn advance(&mut self, lacking: Lacking, now: Instant) -> Progress {
+        let left = lacking.messages;
+        let most = self.most.filter(|(most, _)| *most > left);
+        let (most, since) = *self.most.insert(most.unwrap_or((left, now)));
+        let all = if left == 0 {
+            0
+        } else {
+            most.max(lacking.queued)
+        };
+        let took_ms = u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX);
+        let ms_left = took_ms.saturating_mul(left).checked_div(most - left);
+        Progress {
+            step: "catching up as learner".into(),
+            done_units: all - left,
+            all_units: all,
+            unit: "messages".into(),
+            seconds_left: ms_left.filter(|_| left > 0).map(|ms| ms.div_ceil(1000)),
+            ..Progress::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn the_total_is_known_from_the_start_and_the_time_left_follows_the_rate() {
+        let start = Instant::now();
+        let mut progress = JoinProgress::default();
+        for (second, queued, messages, expected) in [
+            (0, 1000, 1000, (0, 1000, None)),
+            // A snapshot has arrived, with 200 finished messages that keep their content.
+            (10, 1000, 1200, (0, 1200, None)),
+            (20, 1000, 1100, (100, 1200, Some(110))),
+            (70, 1010, 300, (900, 1200, Some(20))),
+            // Only entries of the log are left.
+            (90, 1010, 0, (0, 0, None)),
+        ] {
+            let now = start + Duration::from_secs(second);
+            let shown = progress.advance(Lacking { queued, messages }, now);
+            let shown = (shown.done_units, shown.all_units, shown.seconds_left);
+            assert_eq!(shown, expected, "second {second}");
+        }
+    }
+}
