@@ -204,7 +204,7 @@ impl Sandbox {
 
     pub(crate) fn node_ids(&self) -> io::Result<Vec<u64>> {
         let status = self.status()?;
-        let id = |node: usize| status["nodes"][node]["id"].as_str()?.parse().ok();
+        let id = |node: usize| status["nodes"][node]["id"].as_u64();
         let ids: Option<_> = (0..self.nodes.len()).map(id).collect();
         ids.ok_or_else(|| io::Error::other("the status has no ids of nodes"))
     }
