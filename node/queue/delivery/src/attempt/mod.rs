@@ -158,7 +158,9 @@ impl Attempt {
                     None
                 }
             };
-            attempt.is_begun |= is_begun.load(Ordering::Relaxed);
+            // The content may have gone together with commands that the primary has turned down.
+            let is_ignored = delivered.as_ref().is_some_and(SmtpResult::is_turned_away);
+            attempt.is_begun |= is_begun.load(Ordering::Relaxed) && !is_ignored;
             attempt.is_aborted |= content.is_withdrawn;
             let Some(mut outcome) = delivered.filter(|_| !content.is_withdrawn) else {
                 break;

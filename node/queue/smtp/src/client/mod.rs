@@ -23,6 +23,7 @@ mod command;
 mod content;
 mod extensions;
 mod obstacle;
+mod one_flight;
 mod opening;
 mod original_client;
 mod reply;
@@ -154,6 +155,8 @@ pub struct Session {
     premature: bool,
     /// See [`Self::is_chunk_unconfirmed`].
     chunk_unconfirmed: bool,
+    /// The last messages in a row that the primary has accepted after BDAT.
+    chunks_accepted: u32,
     /// Transactions begun in this session.
     mails: u64,
     wait_number: u64,
@@ -167,10 +170,12 @@ enum Phase {
     Idle,
     /// Waits for the header section, which decides whether the message can be sent.
     Header,
+    /// Waits for the whole content, which may go together with the commands (`one_flight.rs`).
+    Preview,
     /// MAIL, RCPT and DATA are under way.
     Envelope,
     Body,
-    /// The end of the data is written.
+    /// The end of the data is written. After one flight, the commands' replies are still to come.
     Ending,
     Quitting,
     Closed(Closed),
@@ -246,6 +251,7 @@ impl Session {
             leaving: false,
             premature: false,
             chunk_unconfirmed: false,
+            chunks_accepted: 0,
             mails: 0,
             wait_number: 0,
         }
@@ -272,7 +278,7 @@ impl Session {
         match self.phase {
             Phase::Upgrading => Step::StartTls,
             Phase::Idle => Step::Idle,
-            Phase::Header | Phase::Body => Step::NeedBody,
+            Phase::Header | Phase::Preview | Phase::Body => Step::NeedBody,
             _ => Step::NeedInput,
         }
     }
@@ -344,22 +350,23 @@ impl Session {
 
     /// Takes bytes from the primary, in pieces of any size.
     pub fn receive(&mut self, bytes: &[u8]) {
-        self.read_replies(bytes);
+        self.read_replies(bytes, false);
         self.premature &= !self.replies.is_empty();
     }
 
     /// Takes bytes that arrive before all bytes of [`Step::Write`] are written. They cannot answer the end of the
     /// message.
     pub fn receive_while_writing(&mut self, bytes: &[u8]) {
-        self.premature = true;
-        self.receive(bytes);
+        self.read_replies(bytes, true);
+        self.premature &= !self.replies.is_empty();
     }
 
-    fn read_replies(&mut self, bytes: &[u8]) {
+    fn read_replies(&mut self, bytes: &[u8], is_writing: bool) {
         if self.is_closed() {
             return;
         }
-        self.premature |= self.phase != Phase::Ending || !self.out.is_empty();
+        let are_early = is_writing || self.phase != Phase::Ending || !self.out.is_empty();
+        self.premature |= are_early;
         self.replies.push(bytes);
         while !self.is_closed() {
             if self.phase == Phase::Upgrading {
@@ -371,7 +378,11 @@ impl Session {
                 return;
             }
             match self.replies.next() {
-                Ok(Some(reply)) => self.answer(&reply),
+                Ok(Some(reply)) => {
+                    self.answer(&reply);
+                    // The next reply begins in these bytes, or later.
+                    self.premature = are_early;
+                }
                 Ok(None) => return,
                 Err(violation) => self.fail(violation.into()),
             }
@@ -405,10 +416,14 @@ impl Session {
         }
         let mut transaction = Transaction::new(mail, self.recipients_max(), self.logged_in);
         obstacle::settle(&mut transaction, &self.offered);
-        if obstacle::needs_header_check(&transaction, &self.offered) && transaction.is_any_to_ask()
-        {
+        if !transaction.is_any_to_ask() {
+            self.begin(transaction);
+        } else if obstacle::needs_header_check(&transaction, &self.offered) {
             self.transaction = Some(transaction);
             self.phase = Phase::Header;
+        } else if self.may_use_one_flight(&transaction) {
+            self.transaction = Some(transaction);
+            self.phase = Phase::Preview;
         } else {
             self.begin(transaction);
         }
@@ -417,6 +432,17 @@ impl Session {
 
     /// Takes the next piece of the content, after [`Step::NeedBody`].
     pub fn body(&mut self, chunk: &[u8]) {
+        if self.phase == Phase::Preview {
+            self.read_ahead.extend_from_slice(chunk);
+            let len = self
+                .transaction
+                .as_ref()
+                .map(|it| it.mail.envelope.body.len);
+            if len <= Some(self.read_ahead.len() as u64) {
+                self.content_read();
+            }
+            return;
+        }
         if self.phase == Phase::Header {
             self.read_ahead.extend_from_slice(chunk);
             let is_ascii = smtputf8::has_ascii_header(&self.read_ahead);
@@ -443,6 +469,9 @@ impl Session {
     pub fn body_end(&mut self) {
         if self.phase == Phase::Header {
             return self.header_read(true);
+        }
+        if self.phase == Phase::Preview {
+            return self.content_read();
         }
         if self.phase != Phase::Body {
             return;
@@ -484,6 +513,8 @@ impl Session {
 impl Session {
     fn answer(&mut self, reply: &Reply) {
         self.wait_number += 1;
+        // After one flight, this reply shows that the primary is there. It has understood BDAT before.
+        self.chunk_unconfirmed &= self.awaited.front() != Some(&Awaited::Mail);
         if self.chunk_unconfirmed && reply.is_about_syntax() {
             return self.chunk_refused(reply);
         }

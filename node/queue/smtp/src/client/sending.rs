@@ -40,6 +40,8 @@ impl Session {
                 self.unsent.clear();
             }
         }
+        // After one flight, the primary has the content, but no recipient for it.
+        transaction.sent &= transaction.is_any_to_ask() || transaction.is_any_accepted();
         self.proceed();
     }
 
@@ -53,6 +55,8 @@ impl Session {
         }
         self.chunk_unconfirmed = false;
         if let Some(transaction) = &mut self.transaction {
+            let is_accepted = reply.severity() == Severity::Done && transaction.is_any_accepted();
+            transaction.is_chunk_accepted = is_accepted && !transaction.data_open;
             match at {
                 Some(at) => transaction.answer_one(at, reply),
                 None => transaction.answer(Stage::Content, reply),
@@ -167,7 +171,6 @@ impl Session {
             return;
         };
         let wanted = transaction.is_any_accepted() && !transaction.mail.only_ask;
-        let len = transaction.mail.envelope.body.len;
         if transaction.data_open && !wanted {
             // RFC 2920 section 3.1: "if the DATA command was accepted the client SMTP should
             // send a single dot."
@@ -183,22 +186,30 @@ impl Session {
         } else if !wanted {
             self.finish();
         } else {
-            self.content = Some(if !transaction.data_open {
-                let header = format!("BDAT {len} LAST\r\n");
-                self.out.extend_from_slice(header.as_bytes());
-                self.chunk_unconfirmed = true;
-                Content::new(Framing::Chunk, len)
-            } else if command::is_converted(&transaction.mail.envelope, &self.offered) {
-                Content::in_seven_bits(len)
-            } else {
-                Content::new(Framing::Dot, len)
-            });
-            self.phase = Phase::Body;
-            let read_ahead = std::mem::take(&mut self.read_ahead);
-            self.body(&read_ahead);
-            if !read_ahead.is_empty() && read_ahead.len() as u64 == len {
-                self.body_end();
-            }
+            self.begin_content();
+        }
+    }
+
+    pub(super) fn begin_content(&mut self) {
+        let Some(transaction) = &self.transaction else {
+            return;
+        };
+        let len = transaction.mail.envelope.body.len;
+        self.content = Some(if !transaction.data_open {
+            let header = format!("BDAT {len} LAST\r\n");
+            self.out.extend_from_slice(header.as_bytes());
+            self.chunk_unconfirmed = true;
+            Content::new(Framing::Chunk, len)
+        } else if command::is_converted(&transaction.mail.envelope, &self.offered) {
+            Content::in_seven_bits(len)
+        } else {
+            Content::new(Framing::Dot, len)
+        });
+        self.phase = Phase::Body;
+        let read_ahead = std::mem::take(&mut self.read_ahead);
+        self.body(&read_ahead);
+        if !read_ahead.is_empty() && read_ahead.len() as u64 == len {
+            self.body_end();
         }
     }
 
@@ -225,6 +236,12 @@ impl Session {
     pub(super) fn finish(&mut self) {
         if let Some(transaction) = self.transaction.take() {
             self.needs_rset |= transaction.mail_accepted;
+            let in_a_row = self.chunks_accepted.saturating_add(1);
+            self.chunks_accepted = if transaction.is_chunk_accepted {
+                in_a_row
+            } else {
+                0
+            };
             self.read_ahead.clear();
             self.outcome = Some(transaction.into_outcome(false, false));
         }

@@ -63,6 +63,12 @@ impl SmtpResult {
         }
     }
 
+    /// Whether the primary has turned away every recipient before it looked at the content.
+    pub fn is_turned_away(&self) -> bool {
+        let mut results = self.results.iter();
+        results.all(|result| result.about.is_some() && !result.is_for_content)
+    }
+
     /// Whether the primary has answered with a rate limit.
     pub fn is_rate_limited(&self) -> bool {
         let mut results = self.results.iter();
@@ -112,6 +118,8 @@ pub(super) struct Transaction {
     pub(super) is_tried: bool,
     /// Everything that the primary needs to deliver was written, but its reply has not arrived.
     pub(super) sent: bool,
+    /// The primary has accepted the message after BDAT.
+    pub(super) is_chunk_accepted: bool,
 }
 
 #[derive(Debug)]
@@ -185,6 +193,7 @@ impl Transaction {
             asked: false,
             is_tried: false,
             sent: false,
+            is_chunk_accepted: false,
         }
     }
 
@@ -326,7 +335,7 @@ impl Transaction {
             in_doubt,
             connection_failed,
             asked: self.asked,
-            is_untried: connection_failed && self.asked && !self.is_tried,
+            is_untried: connection_failed && self.asked && !self.is_tried && !in_doubt,
         }
     }
 }
