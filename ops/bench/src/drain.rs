@@ -31,6 +31,9 @@ const MANY_DOMAINS: usize = 500;
 /// A server that keeps delivering from a distant site gets this part of the backlog. Its rate is steady, and low.
 const DISTANT_SHARE: usize = 10;
 
+/// Postfix and an earlier release would take minutes for some backlogs. Their rate is that of this first time.
+const PEER_TIME_MAX: Duration = Duration::from_secs(25);
+
 #[derive(clap::Args)]
 #[command(next_help_heading = "Options of `drain`")]
 pub(crate) struct Backlogs {
@@ -110,12 +113,17 @@ pub(crate) fn measure(options: &Options, scratch: &Path, to: &mut Report) -> io:
             for (name, binary) in versions.chain([(POSTFIX, None)]) {
                 let stays_distant = name != HOLDFAST && case.site() > 0;
                 let messages = backlog / if stays_distant { DISTANT_SHARE } else { 1 };
+                let time_max = if name == HOLDFAST {
+                    Duration::MAX
+                } else {
+                    PEER_TIME_MAX
+                };
                 let arrivals = match binary {
-                    Some(binary) => at_cluster(binary, scratch, case, messages)?,
+                    Some(binary) => at_cluster(binary, scratch, case, messages, time_max)?,
                     None => at_postfix(scratch, case, messages)?,
                 };
                 let title = case.title();
-                let per_second = rate(messages, arrivals.took);
+                let per_second = rate(arrivals.messages, arrivals.took);
                 to.add(&format!("{title}, 1/s"), Better::More, name, per_second);
                 let connections = arrivals.connections_max as f64;
                 to.add(
@@ -130,7 +138,13 @@ pub(crate) fn measure(options: &Options, scratch: &Path, to: &mut Report) -> io:
     Ok(())
 }
 
-fn at_cluster(binary: &Path, scratch: &Path, case: Case, messages: usize) -> io::Result<Arrivals> {
+fn at_cluster(
+    binary: &Path,
+    scratch: &Path,
+    case: Case,
+    messages: usize,
+    time_max: Duration,
+) -> io::Result<Arrivals> {
     let sandbox = Sandbox::start_far_apart(binary, scratch, ROUND_TRIPS)?;
     let network = sandbox.network.as_ref().ok_or(io::ErrorKind::NotFound)?;
     let nodes = sandbox.node_ids()?;
@@ -143,7 +157,11 @@ fn at_cluster(binary: &Path, scratch: &Path, case: Case, messages: usize) -> io:
     // All nodes know the domains by then.
     std::thread::sleep(Duration::from_secs(2));
     case.send(&sandbox.addresses(), &domains, messages)?;
-    let arrivals = primary::receive(&network.machines[SITES].listen(primary)?, messages)?;
+    let arrivals = primary::receive(
+        &network.machines[SITES].listen(primary)?,
+        messages,
+        time_max,
+    )?;
     let wanted = network.machines[case.site()].far.into();
     if case != Case::Domains && arrivals.first_client != Some(wanted) {
         return Err(io::Error::other("another node has begun to deliver"));
@@ -159,7 +177,7 @@ fn at_postfix(scratch: &Path, case: Case, messages: usize) -> io::Result<Arrival
     case.send(&postfix.addresses(), &domains(case, |_| true), messages)?;
     let listener = network.machines[SITES].listen(primary)?;
     postfix.release()?;
-    primary::receive(&listener, messages)
+    primary::receive(&listener, messages, PEER_TIME_MAX)
 }
 
 fn primary_address(network: &Network) -> SocketAddr {

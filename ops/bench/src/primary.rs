@@ -30,8 +30,13 @@ pub(crate) struct Arrivals {
     began: Option<Instant>,
 }
 
-/// Serves the port until so many messages have arrived. More than that are an error.
-pub(crate) fn receive(listener: &TcpListener, messages: usize) -> io::Result<Arrivals> {
+/// Serves the port until so many messages have arrived, or for `time_max` after the first connection. More messages
+/// are an error.
+pub(crate) fn receive(
+    listener: &TcpListener,
+    messages: usize,
+    time_max: Duration,
+) -> io::Result<Arrivals> {
     let config = tls::server()?;
     let arrivals = Arc::new(Mutex::new(Arrivals::default()));
     listener.set_nonblocking(true)?;
@@ -52,7 +57,9 @@ pub(crate) fn receive(listener: &TcpListener, messages: usize) -> io::Result<Arr
             progress = (seen.messages, Instant::now());
         }
         // A duplicate would be under way by then.
-        if seen.messages == messages && progress.1.elapsed() > Duration::from_secs(2) {
+        let is_complete =
+            seen.messages == messages && progress.1.elapsed() > Duration::from_secs(2);
+        if is_complete || seen.took >= time_max {
             return Ok(seen);
         }
         if seen.messages > messages || progress.1.elapsed() > STALL_MAX {
