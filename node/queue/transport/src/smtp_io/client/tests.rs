@@ -49,6 +49,7 @@ fn connection(stream: DuplexStream, wait_max: Duration) -> Connection {
         host: String::new(),
         client: None,
         client_known: ClientKnown::AsWanted,
+        round_trip: Duration::ZERO,
         has_others: false,
         chunking_failures: Arc::default(),
         return_to: None,
