@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::error::ServeError;
-use super::join_progress::{JoinProgress, Lacking};
+use super::join_progress::JoinProgress;
 use super::node::Node;
 use super::permissions;
 use super::settings::ClientSettings;
@@ -179,24 +179,24 @@ async fn catch_up(
         let _is_gone = progress.send(report).await;
     };
     send_progress(Ok(step("admitted, certificate received"))).await;
-    let show_progress = async {
-        let mut copying = JoinProgress::default();
+    let mut copying = JoinProgress::default();
+    let mut show_progress = async || {
+        if let Some(lacking) = membership::mail_to_copy(&cluster, &members).await {
+            let shown = copying.advance(lacking, Instant::now());
+            send_progress(Ok(Progress { node_id, ..shown })).await;
+        }
+    };
+    // The operator sees the total before the first message is copied.
+    show_progress().await;
+    let keep_showing = async {
         loop {
             sleep(PROGRESS_EVERY).await;
-            let Some(lacking) = Lacking::ask(&cluster).await else {
-                continue;
-            };
-            let progress = copying.advance(lacking, Instant::now());
-            send_progress(Ok(Progress {
-                node_id,
-                ..progress
-            }))
-            .await;
+            show_progress().await;
         }
     };
     let promoted = tokio::select! {
         promoted = membership::promote(&cluster, &members) => promoted,
-        never = show_progress => never,
+        never = keep_showing => never,
     };
     let end = match promoted {
         Ok(()) => {

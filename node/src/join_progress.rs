@@ -1,37 +1,8 @@
 //! How much of the cluster's mail a new member has copied, and how long the rest will take.
-//!
-//! A new member replays the log, in which each message comes with its body. Or it gets a snapshot of all envelopes,
-//! and then fetches the bodies. Both ways are counted in messages.
 
 use holdfast_admin_proto::Progress;
-use holdfast_cluster_proto::MemberStatus;
-use holdfast_context::Cluster;
+use holdfast_cluster::membership::MailToCopy;
 use tokio::time::Instant;
-
-/// What a new member still has to copy.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Lacking {
-    /// The queue, as a voter knows it.
-    queued: u64,
-    /// The messages of which this node lacks the envelope or the body. Finished messages can have a body too.
-    messages: u64,
-}
-
-impl Lacking {
-    /// `None`: no voter answers, or this node does not know yet which bodies it lacks.
-    pub(super) async fn ask(cluster: &Cluster) -> Option<Self> {
-        let reports = cluster.reports().await;
-        let statuses = reports.iter().filter_map(|it| it.status.as_ref().ok());
-        let own = (statuses.clone()).find(|it| it.node_id == cluster.me().id.0)?;
-        let voters = statuses.filter(|it| it.voter);
-        let newest = voters.max_by_key(|it| it.applied.map(|log| log.index))?;
-        let queued = |status: &MemberStatus| status.tally.map_or(0, |it| it.held);
-        (!own.bodies_unchecked).then(|| Self {
-            queued: queued(newest),
-            messages: queued(newest).saturating_sub(queued(own)) + own.bodies_missing,
-        })
-    }
-}
 
 #[derive(Debug, Default)]
 pub(super) struct JoinProgress {
@@ -40,8 +11,8 @@ pub(super) struct JoinProgress {
 }
 
 impl JoinProgress {
-    pub(super) fn advance(&mut self, lacking: Lacking, now: Instant) -> Progress {
-        let left = lacking.messages;
+    pub(super) fn advance(&mut self, lacking: MailToCopy, now: Instant) -> Progress {
+        let left = lacking.bodies;
         let most = self.most.filter(|(most, _)| *most > left);
         let (most, since) = *self.most.insert(most.unwrap_or((left, now)));
         let all = if left == 0 {
@@ -72,7 +43,7 @@ mod tests {
     fn the_total_is_known_from_the_start_and_the_time_left_follows_the_rate() {
         let start = Instant::now();
         let mut progress = JoinProgress::default();
-        for (second, queued, messages, expected) in [
+        for (second, queued, bodies, expected) in [
             (0, 1000, 1000, (0, 1000, None)),
             // A snapshot has arrived, with 200 finished messages that keep their content.
             (10, 1000, 1200, (0, 1200, None)),
@@ -82,7 +53,7 @@ mod tests {
             (90, 1010, 0, (0, 0, None)),
         ] {
             let now = start + Duration::from_secs(second);
-            let shown = progress.advance(Lacking { queued, messages }, now);
+            let shown = progress.advance(MailToCopy { queued, bodies }, now);
             let shown = (shown.done_units, shown.all_units, shown.seconds_left);
             assert_eq!(shown, expected, "second {second}");
         }

@@ -291,11 +291,13 @@ impl Sandbox {
         self.wait_for_answer(name);
     }
 
-    /// Lets a node without a cluster join, with an invitation from `member`.
-    pub fn join(&self, name: &str, member: &str) {
+    /// Lets a node without a cluster join, with an invitation from `member`. Returns the lines of its progress.
+    pub fn join(&self, name: &str, member: &str) -> String {
         let invited = self.must(member, &["cluster", "invite"]);
         let token = invited["token"].as_str().expect("a token");
-        self.must(name, &["cluster", "join", token]);
+        let joined = self.ask(name, &["cluster", "join", token]);
+        assert!(joined.status.success(), "{name} joins: {joined:?}");
+        String::from_utf8_lossy(&joined.stderr).into_owned()
     }
 
     /// The nodes that this test has not stopped.

@@ -261,7 +261,9 @@ fn a_rehearsal_opens_all_mail_and_has_no_contact_with_the_world() {
             (sandbox.status_of("n1")?["quorum"] == true).then_some(())
         });
         sandbox.add_beside("n2", "n1");
-        sandbox.join("n2", "n1");
+        let progress = sandbox.join("n2", "n1");
+        let total = format!("0 of {QUEUED} messages");
+        assert!(progress.contains(&total), "{progress}");
 
         sandbox.must("n1", &["mail", "release", "--domain", DOMAIN, "--yes"]);
         for name in ["n1", "n2"] {

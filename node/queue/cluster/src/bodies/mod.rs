@@ -50,6 +50,7 @@ mod writer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use holdfast_cluster_proto::bodies_client::BodiesClient;
@@ -96,6 +97,8 @@ struct Inner {
     acks: Mutex<BTreeMap<MessageId, Acks>>,
     fetches: Fetches,
     arrivals: Arc<Arrivals>,
+    /// The bodies that have come from other nodes since the start.
+    received: Arc<AtomicU64>,
     disk_space: Arc<DiskSpace>,
     /// What this node has waited for until a timer ended the wait.
     #[cfg(test)]
@@ -145,6 +148,7 @@ impl Bodies {
             #[cfg(test)]
             timeouts: Mutex::default(),
             released: Mutex::default(),
+            received: Arc::default(),
             inventory: Arc::default(),
             decided: Mutex::default(),
         }))

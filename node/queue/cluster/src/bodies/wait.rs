@@ -2,6 +2,7 @@
 //! the message streams it to all members. Otherwise it is fetched.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_cluster_proto::BodyLane;
@@ -140,9 +141,15 @@ impl Bodies {
     pub(super) fn on_arrival(&self, id: MessageId) -> impl FnOnce() + Send + use<> {
         let inventory = Arc::clone(&self.0.inventory);
         let arrivals = Arc::clone(&self.0.arrivals);
+        let received = Arc::clone(&self.0.received);
         move || {
             inventory.forget(id);
             arrivals.complete(id);
+            received.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn received(&self) -> u64 {
+        self.0.received.load(Ordering::Relaxed)
     }
 }

@@ -59,7 +59,7 @@ pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit, fails_self_test};
 use invitation::TOKEN_PREFIX;
 pub use invitation::{cluster_of, invite, redeem};
 pub use leadership::{hand_over, next_leader};
-pub use promotion::promote;
+pub use promotion::{MailToCopy, mail_to_copy, promote};
 pub use redundancy::{copies_min, may_spare, others_have_all};
 pub use removal::{leave, may_go};
 

@@ -40,6 +40,33 @@ pub fn promote<'a>(
     })
 }
 
+/// What a new member still has to copy.
+#[derive(Clone, Copy, Debug)]
+pub struct MailToCopy {
+    /// The queue, as a voter knows it.
+    pub queued: u64,
+    /// The bodies that this node lacks. Finished messages can have a body too.
+    pub bodies: u64,
+}
+
+/// Asks the `members` from the join, because the state of a new node is old. `None`: no voter answers.
+///
+/// A node that replays the log gets the bodies before their entries. A node that gets a snapshot knows which it lacks.
+pub async fn mail_to_copy(replica: &Replica, members: &[wire::Member]) -> Option<MailToCopy> {
+    for member in members.iter().filter(|it| it.id != replica.me().id.0) {
+        replica.learn_address(member.id, &member.cluster_address);
+        let status = replica.request_status(member.id).await.ok();
+        if let Some(tally) = status.filter(|it| it.voter).and_then(|it| it.tally) {
+            let unseen = tally.held.saturating_sub(replica.bodies().received());
+            return Some(MailToCopy {
+                queued: tally.held,
+                bodies: unseen.max(replica.status().bodies_missing),
+            });
+        }
+    }
+    None
+}
+
 /// Marks a node as being promoted until it is dropped, so that only one task promotes the node.
 struct Promoting<'a>(&'a Replica, NodeId);
 
