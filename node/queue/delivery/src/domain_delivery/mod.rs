@@ -333,6 +333,10 @@ impl DomainDelivery {
         if let Some(settings) = node.and_then(|_| state.server()) {
             requester.note_move(settings);
         }
+        if node.is_some() && requester.placement(|it, now| it.has_withdrawn(now)) {
+            let domain = state.domain();
+            tracing::info!(%domain, "the server treats this node worse, so it hands the backlog back");
+        }
         self.hand_over_to(node);
     }
 

@@ -218,7 +218,7 @@ impl BacklogPlacement {
         self.offer.filter(|offer| now < offer.until)
     }
 
-    fn has_withdrawn(&self, now: Instant) -> bool {
+    pub(crate) fn has_withdrawn(&self, now: Instant) -> bool {
         is_within(self.withdrawn_at, MEMORY, now)
     }
 }
