@@ -137,7 +137,7 @@ pub(crate) async fn as_json(request: Request<Body>, next: Next) -> Response {
             String::from_utf8_lossy(&text[..text.len().min(TEXT_BYTES_MAX)]).into_owned()
         }
         _ if status == StatusCode::METHOD_NOT_ALLOWED => {
-            "This address does not support the method. The header Allow has the methods that it supports."
+            "This address does not support the method. The Allow header lists the methods that it supports."
                 .to_owned()
         }
         _ if status == StatusCode::NOT_FOUND => Problem::NotFound.text(),

@@ -249,21 +249,21 @@ fn fate(to: &Ended) -> RecipientFate {
 fn fate_text(to: &Ended) -> String {
     let at = to.at.minute();
     let failed = |cause: &Cause| match cause {
-        Cause::Refused => format!("Refused by your server, for good on {at}."),
+        Cause::Refused => format!("Refused by your server, permanently on {at}."),
         Cause::Expired => format!("Expired on {at}."),
-        Cause::ByHand => format!("Bounced by hand on {at}."),
+        Cause::ByHand => format!("Bounced manually on {at}."),
     };
     match &to.fate {
         Fate::Delivered => format!("Delivered on {at}."),
         Fate::Bounced { cause, is_notified } => {
             let is = if *is_notified { "was" } else { "is being" };
-            format!("{} The sender {is} told.", failed(cause))
+            format!("{} The sender {is} notified.", failed(cause))
         }
         Fate::Dropped { cause, why } => {
-            format!("{} The sender was not told: {why}.", failed(cause))
+            format!("{} The sender was not notified: {why}.", failed(cause))
         }
-        Fate::Discarded { by } if by.is_empty() => format!("Deleted, for good on {at}."),
-        Fate::Discarded { by } => format!("Deleted by {}, for good on {at}.", shown(by)),
+        Fate::Discarded { by } if by.is_empty() => format!("Deleted, permanently on {at}."),
+        Fate::Discarded { by } => format!("Deleted by {}, permanently on {at}.", shown(by)),
     }
 }
 

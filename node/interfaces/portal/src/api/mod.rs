@@ -55,14 +55,14 @@ fn routes() -> ApiRoutes<Arc<Portal>> {
         CUSTOMER;
         get "/" => domains::show, API_READ needs READ, "get_domain", "The state of a domain";
         post "/deliver" => domains::deliver, API_TRIGGER needs DELIVER, "deliver",
-            "Start delivery, also of refused mail";
-        get "/pause" => pause::show, API_READ needs READ, "get_pause", "The pause of delivery";
+            "Start delivery, including refused mail";
+        get "/pause" => pause::show, API_READ needs READ, "get_pause", "The delivery pause";
         post "/pause" => pause::set, API_CHANGE needs SETTINGS, "pause_delivery",
-            "Pause delivery, or give the pause another end";
+            "Pause delivery, or change when the pause ends";
         delete "/pause" => pause::end, API_CHANGE needs SETTINGS, "end_pause", "End the pause";
         post "/grace/end" => domains::end_grace, API_CHANGE needs MAIL, "end_grace",
             "Apply the shorter queue lifetime now";
-        get "/outages" => domains::outages, API_READ needs READ, "list_outages", "The outages, the newest first";
+        get "/outages" => domains::outages, API_READ needs READ, "list_outages", "The outages, newest first";
         get "/notices" => notices::sent, API_READ needs READ, "list_notices", "The last notices";
         get "/targets" => notices::list, API_READ needs READ, "list_targets",
             "The mailboxes and webhooks that get notices";
@@ -73,22 +73,22 @@ fn routes() -> ApiRoutes<Arc<Portal>> {
             "Confirm a mailbox with its code";
         post "/targets/{target}/test" => notices::test, API_CHANGE needs SETTINGS, "test_target", "Send a test";
         get "/signing" => signing::show, API_READ needs READ, "get_signing",
-            "The keys for DKIM, with their DNS records";
+            "The DKIM keys, with their DNS records";
         delete "/signing" => signing::stop, API_REVOCATION needs SETTINGS, "stop_signing", "Delete the private keys";
         post "/signing/keys" => signing::make_key, API_CHANGE needs SETTINGS, "make_signing_key",
-            "Make the first key, or the next one";
+            "Create the first key, or the next one";
         post "/signing/check" => signing::check, API_TRIGGER needs READ, "check_signing",
             "Whether replies will pass DMARC";
-        get "/mail" => mail::list, API_LIST needs READ, "list_mail", "Open or finished mail";
+        get "/mail" => mail::list, API_LIST needs READ, "list_mail", "Mail in the queue, or finished mail";
         post "/mail" => mail::change, API_CHANGE needs MAIL, "change_mail", "An action on mail";
         get "/mail/{id}" => message::show, API_READING needs FETCH, "read_message", "The content of a message";
         get "/mail/{id}/attachments/{number}" => message::attachment, API_READING needs FETCH, "get_attachment",
             "An attachment";
         get "/mail/{id}/message.eml" => message::source, API_READING needs FETCH, "get_original",
             "A message as it is stored";
-        post "/links" => links::make, API_CHANGE needs LINKS, "make_links", "Make links to inboxes";
+        post "/links" => links::make, API_CHANGE needs LINKS, "make_links", "Create inbox sign-in links";
         delete "/links/{mailbox}" => links::revoke, API_REVOCATION needs LINKS, "revoke_links",
-            "End the links to an inbox";
+            "Revoke the sign-in links of an inbox";
         get "/recipients" => recipients::list, API_LIST needs READ, "list_recipients", "The list of recipients";
         post "/recipients" => recipients::change, API_RECIPIENTS needs SETTINGS, "change_recipients", "Change the list";
         get "/recipients/lost" => recipients::lost, API_LIST needs READ, "list_lost_recipients",

@@ -37,7 +37,7 @@ impl From<Error> for Failure {
             Some(Refusal::DomainHasMail) => {
                 return Self::conflict(
                     "has_mail",
-                    "the domain has open mail. Cancel it instead, with POST …/cancel",
+                    "the domain has mail in the queue. Cancel it instead, with POST …/cancel",
                 );
             }
             Some(Refusal::UnknownDomain) => Some("unknown_domain"),

@@ -45,15 +45,15 @@ pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
     let of_domain = api_routes! {
         OPERATOR;
         get "/" => domains::show, PROVIDER_READ, "read_domain", "A domain or an order";
-        patch "/" => domains::change, PROVIDER_CHANGE, "change_domain", "Change what is named";
-        delete "/" => domains::remove, PROVIDER_CHANGE, "remove_domain", "Remove a domain that has no open mail";
+        patch "/" => domains::change, PROVIDER_CHANGE, "change_domain", "Change the given fields";
+        delete "/" => domains::remove, PROVIDER_CHANGE, "remove_domain", "Remove a domain whose queue is empty";
         post "/prove" => domains::prove, PROVIDER_CHANGE, "prove_domain", "Look for the proof in the DNS now";
         get "/zone" => domains::zone, PROVIDER_READ, "read_zone", "The MX records that the domain needs";
         post "/suspend" => domains::suspend, PROVIDER_CHANGE, "suspend_domain", "Defer new mail, and stop expiry";
         post "/resume" => domains::resume, PROVIDER_CHANGE, "resume_domain",
-            "End a suspension, or take a cancellation back";
+            "End a suspension, or undo a cancellation";
         post "/cancel" => domains::cancel, PROVIDER_CHANGE, "cancel_domain",
-            "End the bill, defer new mail, and remove the domain when its mail has ended";
+            "Stop billing, defer new mail, and remove the domain when its queue is empty";
         get "/claim" => domains::claim, PROVIDER_READ, "read_claim",
             "The record with which an order takes the name from an unproven one";
         get "/targets" => first_steps::targets, PROVIDER_READ, "read_targets",
@@ -65,13 +65,13 @@ pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
             "Change the list of recipients";
         put "/tls" => first_steps::set_tls, PROVIDER_CHANGE, "set_tls", "Require TLS to the primary";
         get "/signing" => first_steps::signing, PROVIDER_READ, "read_signing",
-            "The keys for DKIM, with their DNS records";
+            "The DKIM keys, with their DNS records";
         put "/signing" => first_steps::begin_signing, PROVIDER_CHANGE, "begin_signing",
-            "Make a key for DKIM, unless the domain has one";
+            "Create a DKIM key, unless the domain has one";
         post "/erasure" => domains::erase, PROVIDER_CHANGE, "erase_domain",
             "Remove a domain with its mail, addresses and history";
-        get "/erasure" => domains::erasure, PROVIDER_READ, "read_erasure", "How far the domain's last erasure is";
-        get "/usage" => usage::of_domain, PROVIDER_READ, "read_usage", "What an order, or the present owner, has used";
+        get "/erasure" => domains::erasure, PROVIDER_READ, "read_erasure", "The progress of the domain's last erasure";
+        get "/usage" => usage::of_domain, PROVIDER_READ, "read_usage", "What an order, or the current owner, has used";
         put "/source" => source::set, PROVIDER_CHANGE, "set_source", "Fetch the list of recipients on a schedule";
         delete "/source" => source::remove, PROVIDER_CHANGE, "remove_source", "Stop fetching; the list stays";
         post "/source/fetch" => source::fetch, PROVIDER_CHANGE, "fetch_source", "Fetch the list now";
@@ -85,17 +85,17 @@ pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
         OPERATOR;
         get "/plans" => plans::list, PROVIDER_READ, "list_plans", "All plans";
         get "/plans/{plan}" => plans::show, PROVIDER_READ, "read_plan", "A plan";
-        put "/plans/{plan}" => plans::set, PROVIDER_CHANGE, "set_plan", "Add a plan, or change what is named";
+        put "/plans/{plan}" => plans::set, PROVIDER_CHANGE, "set_plan", "Add a plan, or change the given fields";
         delete "/plans/{plan}" => plans::remove, PROVIDER_CHANGE, "remove_plan", "Remove a plan that no domain has";
         get "/accounts" => accounts::list, PROVIDER_READ, "list_accounts", "The accounts of all customers, by name";
         post "/accounts" => accounts::add, PROVIDER_CHANGE, "add_account", "Add an account";
         get "/accounts/{account}" => accounts::show, PROVIDER_READ, "read_account", "An account";
-        patch "/accounts/{account}" => accounts::change, PROVIDER_CHANGE, "change_account", "Change what is named";
+        patch "/accounts/{account}" => accounts::change, PROVIDER_CHANGE, "change_account", "Change the given fields";
         delete "/accounts/{account}" => accounts::remove, PROVIDER_CHANGE, "remove_account",
             "Remove an account, or only the order's domains if it has others";
         post "/accounts/{account}/sign-in-link" => accounts::link, PROVIDER_CHANGE, "make_sign_in_link",
             "A link that signs the account in once";
-        get "/usage" => usage::list, PROVIDER_READ, "list_usage", "The bills of a month, also of removed domains";
+        get "/usage" => usage::list, PROVIDER_READ, "list_usage", "The bills of a month, including removed domains";
     };
     domains.nest("/domains/{domain}", of_domain).merge(others)
 }

@@ -29,7 +29,7 @@ pub(super) struct NamedOwner {
 
 /// In a body. Many billing systems have numbers for their orders.
 #[derive(Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "a reference is a text or a whole number")]
+#[serde(untagged, expecting = "a reference is a string or a whole number")]
 #[schemars(inline)]
 pub(super) enum Reference {
     Text(String),

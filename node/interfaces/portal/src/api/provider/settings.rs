@@ -58,7 +58,7 @@ impl JsonSchema for Settings {
             .map(|it| (it.flag(), json!({"type": "string", "description": it.help})));
         json_schema!({
             "type": "object",
-            "description": "The settings of `holdfast domain set`, each as a text. A later version may answer with further ones. \
+            "description": "The settings of `holdfast domain set`, each as a string. A later version may answer with further ones. \
                 A request with an unknown one is refused.",
             "properties": properties.collect::<BTreeMap<_, _>>(),
             "additionalProperties": {"type": "string"},
