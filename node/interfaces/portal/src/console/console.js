@@ -27,7 +27,7 @@
   const refresh = async () => {
     const answer = await fetch(location.href, { signal: AbortSignal.timeout(ANSWER_MS_MAX) });
     if (answer.redirected) return "Your session has ended. Reload the page, and sign in again.";
-    if (!answer.ok) return "This page is out of date: the node cannot make it now. Reload it to see why.";
+    if (!answer.ok) return "This page is out of date: the node cannot render it now. Reload it to see why.";
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     showLocalTimes(page);
     for (const old of document.querySelectorAll("[data-live]")) {

@@ -218,7 +218,7 @@ fn queue(view: &dyn KvRead, of: &DomainStatus) -> Result<Queue, KvError> {
         _ if is_fetched => "The mail waits until the customer fetches it.".to_owned(),
         Some(reach) => format!("The server {}.", why_down(reach.how)),
         None if of.tries > 0 => "The server cannot be reached.".to_owned(),
-        None if of.last_reply.is_empty() => "The mail waits for its turn.".to_owned(),
+        None if of.last_reply.is_empty() => "The mail is waiting for its turn.".to_owned(),
         None => format!("The server {}.", what_reply_means(&of.last_reply)),
     };
     Ok(Queue {

@@ -245,8 +245,9 @@ pub(super) async fn sign_out(State(console): State<Arc<Console>>, posted: Posted
         Ok(_) => return with_cookie("", Duration::ZERO, Redirect::to("/sign-in")),
         Err(error) => error.why,
     };
-    let text =
-        format!("This browser is signed out, but the account's other sessions may go on: {why}");
+    let text = format!(
+        "This browser is signed out, but the account's other sessions may still be active: {why}"
+    );
     let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text);
     with_cookie("", Duration::ZERO, refusal)
 }

@@ -194,7 +194,7 @@ fn flow_of<'a>(
     headers: &'a HeaderMap,
 ) -> Result<(&'a Issuer, Flow<'a>), Halt> {
     let Some(issuer) = &console.issuer else {
-        let problem = "This node's console has no company sign-in.";
+        let problem = "This node's console has no single sign-on.";
         return Err(Halt::ended(StatusCode::NOT_FOUND, problem, String::new()));
     };
     let flow = Flow {
@@ -211,7 +211,7 @@ fn flow_of<'a>(
 fn logged(mut failure: Failure) -> Failure {
     let detail = failure.detail();
     if let Failure::Unreachable(text) | Failure::Setup(text) = &mut failure {
-        tracing::warn!("the console's issuer cannot be used: {detail}");
+        tracing::warn!("the console's identity provider cannot be used: {detail}");
         "the node's log has the reason".clone_into(text);
     }
     failure

@@ -130,7 +130,7 @@ pub(super) async fn show(
             return Ok((refusal.status, render(&page)?).into_response());
         }
     };
-    page.notes = trace::gaps(&reply, "choose a shorter time, or a whole address");
+    page.notes = trace::gaps(&reply, "choose a shorter time, or a full address");
     let mut cases = trace::cases(&reply.story);
     if let Some(id) = request.ids.first() {
         let id = trace::message_id(id)?;
@@ -152,7 +152,7 @@ pub(super) async fn show(
             return Ok(Redirect::to(&format!("/trace?id={id}")).into_response());
         }
     } else if !add_open_mail(cluster, &request, &mut cases).await? {
-        let note = "The queues are too long to search here, so waiting mail from before the chosen time may be missing.";
+        let note = "The queues are too long to search here, so queued mail from before the chosen time may be missing.";
         page.notes.push(note.to_owned());
     }
     let now = cluster.time();
@@ -185,7 +185,7 @@ pub(super) async fn show(
     }
     if has_more {
         let note =
-            "More mail matches than is shown. Give a whole address, or both sender and recipient.";
+            "More mail matches than is shown. Enter a full address, or both sender and recipient.";
         page.notes.push(note.to_owned());
     }
     render(&page)
@@ -368,17 +368,17 @@ fn own_sentence(event: &Traced) -> Option<String> {
     let done = match event.kind.as_str() {
         _ if !event.fate.is_empty() => return None,
         "checked" => return Some("The message was checked on arrival".to_owned()),
-        "completed" => return Some("No recipient waits any more".to_owned()),
+        "completed" => return Some("No recipient is pending any more".to_owned()),
         _ if event.by.is_empty() => return None,
         "hold" => "Put on hold",
         "release" => "Released",
         "delete" => "Deleted",
         "undelete" => "Restored",
         "requeue" | "redeliver" => "Queued again",
-        "bounce" => "Returned to the sender",
+        "bounce" => "Bounced to the sender",
         "discard" => "Discarded",
         "dismiss" => "Its alert was dismissed",
-        "purge" => "Removed for good",
+        "purge" => "Permanently removed",
         _ => return None,
     };
     Some(format!("{done} by {}", plain(&event.by)))

@@ -98,14 +98,14 @@ pub(super) fn confirmation(query: &str) -> Option<&'static str> {
     let verb = query.split('&').find_map(|it| it.strip_prefix("done="))?;
     Some(match verb {
         "deliver" => {
-            "Delivery was started for all queued mail of the domain. Mail stays queued if the server does not take it."
+            "Delivery was started for all queued mail of the domain. Mail stays queued until the server accepts it."
         }
         "nothing" => "No mail is queued for the domain.",
         "pause" => "Delivery was paused.",
         "end-pause" => "The pause was ended.",
         "hold" => "The message was put on hold.",
         "release" => "The message was released.",
-        "drain" => "The node takes no new mail.",
+        "drain" => "The node accepts no new mail.",
         "undrain" => "The node was undrained.",
         "unlock" => "The account was unlocked.",
         _ => return None,
@@ -190,7 +190,7 @@ async fn dispose(
     )
     .await?;
     if done.messages == 0 {
-        let error = Error::conflict("the message has another state by now").unchanged();
+        let error = Error::conflict("the message's state has changed in the meantime").unchanged();
         return Err(error.operator_fix("go back, and reload its page"));
     }
     Ok(())
