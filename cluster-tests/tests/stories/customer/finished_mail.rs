@@ -82,7 +82,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
         phone.expect("1 message dismissed");
         api.wait_until("queued", 0);
         page.go(&format!("{at}/d/{DOMAIN}"));
-        page.expect("Not delivered: 1 message dropped without a notice");
+        page.expect("Not delivered: 1 message dropped without a bounce");
         assert!(!page.text().contains("All delivered"));
         page.picture("15-dismissed");
         assert_eq!(api.get("")["missed"], 0);

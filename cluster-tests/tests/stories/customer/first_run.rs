@@ -74,7 +74,7 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         page.click(".records tbody tr:last-child td:last-child button");
         page.expect("Copied");
         page.follow("Recipients");
-        page.expect("Who gets mail");
+        page.expect("Recipient validation");
         let host = page.paste("textarea[name=add]");
         assert_eq!(host, "n3.holdfast.test");
         zone.says(&format!("{UNPROTECTED}example.test. MX 20 {host}."));
@@ -132,9 +132,9 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         for (path, text) in [
             ("outages", "When your server was down"),
             ("settings", "Spam and forged senders"),
-            ("recipients", "Who gets mail"),
-            ("setup?for=postfix", "Steps at your server"),
-            ("notices", "Who is told"),
+            ("recipients", "Recipient validation"),
+            ("setup?for=postfix", "Steps on your server"),
+            ("notices", "Who is notified"),
             ("log", "Change"),
         ] {
             page.go(&format!("{home}/{path}"));

@@ -141,10 +141,10 @@ fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
         );
 
         page.click("a[href$='/grace']");
-        page.expect("End the day of grace now?");
+        page.expect("End the grace period now?");
         page.picture("21-grace-question");
-        page.press("End the grace");
-        page.expect("The grace has ended");
+        page.press("End the grace period");
+        page.expect("The grace period has ended");
         let domain = api.wait_until("queued", 0);
         assert_eq!(domain["fates"]["bounced"], 3, "{domain}");
         page.go(&format!("{at}/d/{DOMAIN}"));

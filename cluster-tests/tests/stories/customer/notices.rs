@@ -57,10 +57,10 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
         let page = browser.open(LAPTOP, true);
         sign_in(&page, &portal(&sandbox, "n1"));
         page.go(&format!("{}/d/{DOMAIN}/notices", portal(&sandbox, "n1")));
-        page.expect("Who is told");
+        page.expect("Who is notified");
         page.fill("input[name=address]", "ann@home.test");
         page.press("Add");
-        page.expect("Waits for confirmation");
+        page.expect("Awaiting confirmation");
         api.post("/targets", &json!({"address": "stranger@home.test"}));
         page.picture("notices-1-added");
 
@@ -72,11 +72,11 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
             .expect("her mail");
         let phone = browser.open(PHONE, true);
         phone.go(&behind(asked, "To confirm: "));
-        phone.expect("Should ann@home.test be told");
+        phone.expect("Should ann@home.test be notified");
         phone.picture("notices-2-confirm");
         assert!(!api.get("/targets").to_string().contains("true"));
         phone.press("Yes, send notices");
-        phone.expect("ann@home.test is told");
+        phone.expect("ann@home.test is notified");
 
         primary.go_away();
         for subject in ["one", "two"] {

@@ -118,7 +118,7 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
         page.go(&format!("{other}/d/{DOMAIN}"));
         page.expect("3 messages are queued");
         page.press("Deliver now");
-        page.expect("Your server was tried");
+        page.expect("We tried your server");
 
         // The page shows without a reload that the server is back.
         mailbox.come_up();
@@ -168,18 +168,18 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         page.expect("All settings");
         page.click(".folded summary");
         page.click(".folded a[href$='/recipients']");
-        page.expect("Who gets mail");
+        page.expect("Recipient validation");
         page.fill("textarea[name=add]", "joe\nann@example.test\n");
         page.press("Change");
         page.expect("2 names listed");
         page.expect("The list has no effect yet");
         assert_eq!(send("nobody@example.test"), 250);
         page.press("Accept mail only for the 2 names");
-        page.expect("Mail for names that are not listed");
+        page.expect("Mail for unlisted recipients");
         assert_eq!(send("missing@example.test"), 451);
         page.click("input[name=unlisted][value=reject]");
-        page.press("Save the answer");
-        page.expect("are not listed is now rejected");
+        page.press("Save this choice");
+        page.expect("unlisted recipients is now rejected");
         page.picture("7-recipients");
         assert_eq!(send("missing@example.test"), 550);
         assert_eq!(send(JOE), 250);
@@ -259,7 +259,7 @@ fn a_customer_copies_the_zone_lines_and_sees_what_is_wrong_with_theirs() {
         page.go(&setup);
         page.expect("Let the servers of this backup pass postscreen");
         page.press("Send a test message");
-        page.expect("Your server took the test message");
+        page.expect("Your server accepted the test message");
         let steps = sandbox.must("n1", &["domain", "setup", DOMAIN, "--for", "google"]);
         let addresses = "192.0.2.1\n192.0.2.2\n192.0.2.3";
         assert_eq!(steps["steps"][1]["paste"], addresses, "{steps}");

@@ -31,8 +31,10 @@ fn an_authenticator_is_added_in_the_browser_and_asked_for_at_every_node_and_for_
         sign_in(&page, &at);
         forgot_password::choose_address(&page, &elsewhere);
         page.go(&format!("{at}/account"));
-        page.expect("With codes, a stolen password is not enough to sign in.");
-        page.press("Set up codes");
+        page.expect(
+            "With codes from an authenticator app, a stolen password is not enough to sign in.",
+        );
+        page.press("Set up two-factor authentication");
         page.expect("Scan this with your authenticator");
         page.picture("12-authenticator");
         let key = page.read("form[action='/account/codes'] code.token");
@@ -40,7 +42,7 @@ fn an_authenticator_is_added_in_the_browser_and_asked_for_at_every_node_and_for_
         let form = "form[action='/account/codes']";
         page.fill(&format!("{form} input[name=code]"), &code(&key, now()));
         page.fill(&format!("{form} input[name=current]"), PASSWORD);
-        page.press("Switch codes on");
+        page.press("Turn on two-factor authentication");
         page.expect("You need a code when you sign in.");
 
         page.press("Sign out");

@@ -175,17 +175,17 @@ fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queue
         let delivery = format!("{at}/d/{DOMAIN}/delivery");
         sign_in(&page, &at);
         page.go(&format!("{at}/account"));
-        page.press("Set up codes");
+        page.press("Set up two-factor authentication");
         page.expect("Scan this with your authenticator");
         let form = "form[action='/account/codes']";
         let key = page.read(&format!("{form} code.token"));
         let mut codes = Authenticator { key, step: 0 };
         page.fill(&format!("{form} input[name=code]"), &codes.next());
         page.fill(&format!("{form} input[name=current]"), PASSWORD);
-        page.press("Switch codes on");
+        page.press("Turn on two-factor authentication");
         page.expect("You need a code when you sign in.");
         page.go(&delivery);
-        page.expect("has had codes for seven days");
+        page.expect("has had two-factor authentication for seven days");
 
         pass(&sandbox, "8d");
         sandbox.settle();
@@ -278,7 +278,7 @@ fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
         page.expect("Invite a colleague");
         page.fill("input[name=name]", "cy");
         page.fill("input[name=current]", PASSWORD);
-        page.press("Make the link");
+        page.press("Create the link");
         page.expect("it is shown only once");
         pictures(&page, "people-1-invited");
         let link = page.read("code.token");

@@ -242,12 +242,12 @@ fn a_second_domain_gets_an_export_of_users(company: &mut Company, page: &Page<'_
 
     open(company, page, "shop", &format!("/d/{SHOP}/recipients"));
     page.press("Accept mail only for the 3 names");
-    page.expect("Mail for names that are not listed");
+    page.expect("Mail for unlisted recipients");
     look(page, "recipients-unlisted");
     assert_eq!(company.answer_to("info@shop.test"), 451);
     page.click("input[name=unlisted][value=reject]");
-    page.press("Save the answer");
-    page.expect("are not listed is now rejected");
+    page.press("Save this choice");
+    page.expect("unlisted recipients is now rejected");
     assert_eq!(company.answer_to("info@shop.test"), 550);
 
     let search = format!(

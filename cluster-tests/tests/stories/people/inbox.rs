@@ -80,9 +80,9 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         });
         Api::new(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
         admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
-        admin.expect("Should ann@home.test be told");
+        admin.expect("Should ann@home.test be notified");
         admin.press("Yes, send notices");
-        admin.expect("ann@home.test is told");
+        admin.expect("ann@home.test is notified");
 
         primary.go_away();
         post(&sandbox, &[JOE, KIM], &offer());
@@ -112,7 +112,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
             admin.url().contains("fill=true").then_some(())
         });
         admin.expect("Inboxes are on");
-        admin.press("Make links");
+        admin.press("Create links");
         admin.expect(KIM);
         look(&admin, "inbox-2-sheet");
         let link = admin.read(".slips li:first-child .link code");
@@ -149,7 +149,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         });
         joe.expect("Reply to all");
         joe.follow("Reply to all");
-        joe.expect("Your answer");
+        joe.expect("Your reply");
         look(&joe, "inbox-6-write");
         let order = sandbox
             .folder()
@@ -221,7 +221,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         sandbox.wait_until_empty();
         admin.follow("history");
         for entry in [
-            "Made a link for kim@example.test",
+            "Created a link for kim@example.test",
             "Used a link",
             "Read attachment 1",
             "inbox of joe@example.test",
@@ -239,8 +239,8 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         admin.expect("This key signs your mail");
         look(&admin, "inbox-signing");
         joe.press("Sign out");
-        joe.press("End my link");
-        joe.expect("Your link has ended");
+        joe.press("Sign out and revoke my link");
+        joe.expect("Your sign-in link has expired or was revoked");
         assert_eq!((admin.complaints(), joe.complaints()), (vec![], vec![]));
     });
 }

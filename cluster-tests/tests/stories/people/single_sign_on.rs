@@ -24,7 +24,7 @@ const SECOND: &str = "second.test";
 const OTHER: &str = "other.test";
 const EVE: &str = "eve@other.test";
 
-const WITH_COMPANY: &str = "Sign in with your company";
+const WITH_COMPANY: &str = "Sign in with your company account";
 const FOREIGN: &str = "This sign-in did not begin in this browser";
 const NOT_LINKED: &str = "No account is linked to this sign-in";
 const OVERVIEW: &str = "What happens to mail now";
@@ -59,7 +59,7 @@ fn an_issuer_opens_inboxes_accounts_and_the_console_for_its_own_people_although_
         Api::new(&stage.sandbox).post("/targets", &json!({"address": "ann@home.test"}));
         admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
         admin.press("Yes, send notices");
-        admin.expect("ann@home.test is told");
+        admin.expect("ann@home.test is notified");
 
         let olga = stage.an_operator_links_her_account(&admin);
         stage.ann_chooses_an_issuer(&admin);
@@ -101,7 +101,7 @@ fn propose(page: &Page<'_>, url: &str) {
     ] {
         page.fill(&format!("#propose [name={name}]"), value);
     }
-    page.press("Save and go on");
+    page.press("Save and continue");
     page.press("Test the sign-in");
 }
 
@@ -216,7 +216,7 @@ impl Stage {
     fn ann_chooses_an_issuer(&self, page: &Page<'_>) {
         sign_in(page, &self.at);
         self.go(page, &format!("/d/{DOMAIN}/single-sign-on"));
-        look(page, "off", "Save and go on");
+        look(page, "off", "Save and continue");
         assert_eq!(
             page.read("#redirect-uri"),
             format!("{}/sso/{DOMAIN}/return", self.at)
@@ -224,7 +224,7 @@ impl Stage {
         propose(page, &self.at.replace("127.0.0.1", "private.test"));
         look(page, "test-failed", "has no public address");
         page.follow("Back to single sign-on");
-        page.expect("Change the entries");
+        page.expect("Change the settings");
         assert!(!page.text().contains("Turn on single sign-on"));
         page.press("Discard");
         page.expect("Step 1 of 3");
@@ -277,7 +277,7 @@ impl Stage {
         let refused = fill_in(&self.with_password(NAME), "/account/sso", &guess).body;
         assert!(refused.contains("password or code is wrong"), "{refused}");
         self.go(page, "/account");
-        page.follow("Company sign-in");
+        page.follow("Link your company account");
         page.expect("Link my account");
         page.fill("input[name=current]", PASSWORD);
         page.press("Link my account");
@@ -297,7 +297,7 @@ impl Stage {
             elsewhere,
             &format!("/d/{DOMAIN}/inboxes/person?mailbox=kim"),
         );
-        elsewhere.press("Make a link");
+        elsewhere.press("Create a link");
         elsewhere.expect("sign in with your password");
         let path = format!("/d/{SECOND}/mail");
         assert_eq!(self.with_password(NAME).get(&path).code, 200);
@@ -398,11 +398,11 @@ impl Stage {
         const FORM: &str = "form[action='/account/codes']";
         let now = || UNIX_EPOCH.elapsed().expect("a time").as_secs();
         self.go(page, "/account");
-        page.press("Set up codes");
+        page.press("Set up two-factor authentication");
         let key = page.read(&format!("{FORM} code.token"));
         page.fill(&format!("{FORM} [name=current]"), PASSWORD);
         page.fill(&format!("{FORM} [name=code]"), &code(&key, now()));
-        page.press("Switch codes on");
+        page.press("Turn on two-factor authentication");
         page.expect("You need a code when you sign in");
 
         self.sign_in_to_account(elsewhere, DOMAIN);
@@ -423,7 +423,7 @@ impl Stage {
         Issuers::sign_in(page, "olga", Quirk::None);
         expect_refusal(page, NOT_LINKED);
         olga.sign_in(page, self.console);
-        page.follow("Company sign-in");
+        page.follow("Single sign-on");
         page.fill("input[name=current]", &olga.password);
         page.fill("input[name=code]", &olga.code());
         page.press("Link my account");

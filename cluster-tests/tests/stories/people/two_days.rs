@@ -122,7 +122,7 @@ fn open(page: &Page<'_>, at: &str, person: &str, link: &str) {
         &format!("{person}@{DOMAIN}"),
     );
     page.press("Open my inbox");
-    page.expect("Your link lasts");
+    page.expect("Your sign-in link is valid");
 }
 
 fn typed(page: &Page<'_>, name: &str) -> String {
@@ -164,7 +164,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         Api::new(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
         admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
         admin.press("Yes, send notices");
-        admin.expect("ann@home.test is told");
+        admin.expect("ann@home.test is notified");
         sign_in(&admin, &n1);
 
         // The first run prepares the inboxes.
@@ -173,11 +173,11 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.follow("Prepare your people's inboxes");
         admin.expect("we keep a copy of delivered mail for three days");
         admin.press("Turn on inboxes");
-        admin.follow("Import people");
-        admin.expect("Take people from the directory");
+        admin.follow("Import users");
+        admin.expect("Sync users from the directory");
         look(&admin, "01-source");
-        admin.press("Take people from the directory");
-        admin.expect("People are taken from your directory");
+        admin.press("Sync users from the directory");
+        admin.expect("Users are being synced from your directory");
         admin.reload_until(&table, "404 people");
         admin.reload_until(
             &format!("{n1}/d/{DOMAIN}"),
@@ -197,7 +197,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.expect("Saved");
 
         admin.go(&table);
-        admin.follow("Let your replies pass");
+        admin.follow("Set up DKIM");
         admin.expect("Allow our servers in your SPF record");
         admin.look("days-01-replies", [LAPTOP, PHONE]);
 
@@ -285,7 +285,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.expect("Saved");
 
         admin.go(&outages);
-        admin.expect("Links to inboxes were mailed");
+        admin.expect("Inbox sign-in links were mailed");
         admin.expect("Pause delivery");
         assert!(admin.read("figure.chart").contains("Messages here"));
         look(&admin, "02-outage");
@@ -323,12 +323,12 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         first.click(".back a");
         first.expect("Room 4");
         first.follow("Forward");
-        first.expect("Files that go along");
+        first.expect("Forwarded attachments");
         look(&first, "07-forward");
         first.run("history.back()");
         first.expect("Room 4");
         first.follow("Reply");
-        first.expect("Your answer");
+        first.expect("Your reply");
         assert_eq!(typed(&first, "from"), SALES);
         assert_eq!(typed(&first, "name"), "Person 1");
         first.fill("textarea[name=text]", "Yes, on Thursday.");
@@ -336,7 +336,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         first.go(&first.url());
         first.expect("This is your unsent draft");
         first.press("Send");
-        first.expect("vera@buyer is not a whole address");
+        first.expect("vera@buyer is not a complete address");
         assert_eq!(typed(&first, "text"), "Yes, on Thursday.");
         look(&first, "08-write");
         world.be_busy();
@@ -432,10 +432,10 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.press("Turn off inboxes…");
         admin.expect("links");
         look(&admin, "11-turn-off");
-        admin.press("End all links, and turn off inboxes");
-        admin.expect("Inboxes are off, and all links have ended");
+        admin.press("Revoke all links, and turn off inboxes");
+        admin.expect("Inboxes are off, and all links were revoked");
         first.go(&format!("{n1}/inbox"));
-        first.expect("Your link has ended");
+        first.expect("Your sign-in link has expired or was revoked");
         assert_eq!(web(&sandbox, "n1").get("/inbox").code, 303);
         assert_eq!(
             [admin.complaints(), first.complaints(), second.complaints()].concat(),

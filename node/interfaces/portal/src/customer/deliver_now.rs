@@ -19,15 +19,15 @@ pub(crate) fn outcome_text(outcome: Outcome, status: &DomainStatus) -> String {
         Outcome::Delivered => "No mail is queued any more.".to_owned(),
         Outcome::Delivering => format!("Your server accepts mail. {queued} still queued."),
         Outcome::Refused if status.tally.refused == 0 => {
-            "Your server refused mail for good. It is under Mail, with your server's answer."
+            "Your server refused mail permanently. It is listed under Mail, with your server's reply."
                 .to_owned()
         }
         Outcome::Refused => format!(
-            "Your server refused {}. Refused mail is kept under Mail, with your server's answer.",
+            "Your server refused {}. Refused mail is kept under Mail, with your server's reply.",
             count(status.tally.refused, "message")
         ),
-        Outcome::Down => format!("Your server was tried and does not answer. {safe}"),
-        Outcome::Waiting => format!("Your server was tried and has accepted no mail yet. {safe}"),
+        Outcome::Down => format!("We tried your server, and it does not answer. {safe}"),
+        Outcome::Waiting => format!("We tried your server, and it has accepted no mail yet. {safe}"),
     }
 }
 

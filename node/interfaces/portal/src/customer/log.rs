@@ -108,7 +108,7 @@ fn disposal(how: Disposal, messages: u64) -> String {
         Disposal::Undelete => "restored",
         Disposal::Requeue => "tried again",
         Disposal::Bounce => "bounced",
-        Disposal::Discard => "removed for good",
+        Disposal::Discard => "permanently removed",
         Disposal::Redeliver => "queued again",
         Disposal::Dismiss => "dismissed",
         Disposal::Purge => "removed from the finished mail",

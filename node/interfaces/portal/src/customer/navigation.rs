@@ -37,7 +37,7 @@ pub(crate) const SETTINGS_TABS: &[(&str, &[Tab])] = &[
         &[
             tab("dns", "DNS"),
             tab("setup", "Your server"),
-            tab("signing", "Signing"),
+            tab("signing", "DKIM"),
         ],
     ),
     (

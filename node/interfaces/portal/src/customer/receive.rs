@@ -160,7 +160,7 @@ fn lines(
             tokio::select! {
                 _ = page.ticks.tick() => {}
                 () = until_stopping(&mut stopping) => {
-                    let text = "This server of ours stops. Sign in again to continue at another one.";
+                    let text = "This server of ours is shutting down. Sign in again to continue on another one.";
                     return Some((line(text), None));
                 }
             }

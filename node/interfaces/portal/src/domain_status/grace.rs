@@ -58,7 +58,7 @@ pub(crate) async fn end(
     let running = Grace::read(portal, &portal.cluster.view(), domain)?;
     let grace = running.filter(|grace| grace.since == seen).ok_or_else(|| {
         let why =
-            "this day of grace is over, or the queue lifetime was changed again. Look at it again";
+            "this grace period is over, or the queue lifetime was changed again. Look at it again";
         Problem::Wrong(why.to_owned())
     })?;
     let domain = domain.clone();

@@ -287,7 +287,7 @@ fn main_point(domain: &Domain, status: &DomainStatus) -> MainPoint {
     }
     let missed = status.tally.finished.missed;
     if missed > 0 {
-        let headline = format!("{} expired without a notice", count(missed, "message"));
+        let headline = format!("{} expired without a bounce", count(missed, "message"));
         return point(State::Missed, headline, vec![new_mail_text(status)]);
     }
     let headline = if status.is_all_delivered() {
@@ -341,7 +341,8 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<Sentence> {
         if soon.unnotified > 0 {
             let messages = count(soon.unnotified, "expiring message");
             let or_more = soon.or_more();
-            points.push(format!("For {messages}{or_more}, the sender will not be told.").into());
+            points
+                .push(format!("For {messages}{or_more}, the sender will not be notified.").into());
         }
     }
     // While bounced mail is listed, `other_problems.rs` reports it.
@@ -449,7 +450,7 @@ fn next_try(status: &DomainStatus) -> String {
         return "All mail is delivered as soon as your server is back.".to_owned();
     }
     let server = if status.by_mx {
-        "The mail servers that your MX records name before ours are"
+        "The mail servers that your MX records list before ours are"
     } else {
         "Your server is"
     };
@@ -487,10 +488,10 @@ fn new_mail_text(status: &DomainStatus) -> String {
             span_in_words(status.now.since(reach.since))
         ),
         None if policy.while_up == WhileUp::Pass => {
-            "Your server is up. Senders who connect here are connected to it.".to_owned()
+            "Your server is up. Senders who connect here are passed through to it.".to_owned()
         }
         None if health::defers_senders(policy, reach, status.now) => {
-            "Your server is up, so senders who connect here are asked to use it. If a sender keeps coming back, its \
+            "Your server is up, so senders who connect here are asked to use it. If a sender keeps retrying, its \
              mail is accepted, and passed on at once."
                 .to_owned()
         }
@@ -508,7 +509,7 @@ fn refused_outlook(status: &DomainStatus) -> &'static str {
 
 fn when_full(status: &DomainStatus) -> &'static str {
     if status.policy.full_for_good {
-        "new mail is rejected, and its sender gets it back at once"
+        "new mail is rejected, and bounces at once"
     } else {
         "senders of new mail are asked to try again later"
     }

@@ -37,7 +37,7 @@ pub(crate) fn remarks(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
         (
             MailState::Dropped,
             finished.missed,
-            "dropped without a notice to the sender",
+            "dropped without a bounce to the sender",
             "Show dropped mail",
         ),
     ];
@@ -74,9 +74,9 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
             remark.expired = Some((MailState::Bounced, *messages));
         }
         Kind::Shortened { mail, .. } => {
-            link("settings", "Change the lifetime");
+            link("settings", "Change the queue lifetime");
             if mail.in_grace > 0 {
-                link("grace", "End the grace now");
+                link("grace", "End the grace period now");
             }
             remark.text = status.grace.as_ref()?.text.clone();
         }
@@ -84,7 +84,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
             link("recipients", "Show the lost names");
             remark.text = format!("Recipients: {}", loss_sentence(*names)).into();
         }
-        Kind::Paused { .. } => link("delivery", "End or prolong the pause"),
+        Kind::Paused { .. } => link("delivery", "End or extend the pause"),
         Kind::ServerChange { .. } => link("delivery", "Show or cancel the change"),
         Kind::TargetGone { .. } => link("notices", "Remove or test it"),
         Kind::Unchecked { .. } => link("dns", "Check them now"),
@@ -114,10 +114,10 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
 /// The page that the problem's advice is about. `None`: the portal has nothing that helps.
 fn cure(kind: &Kind) -> Option<(&'static str, &'static str)> {
     Some(match kind {
-        Kind::RecipientsUnknown => ("recipients", "Choose who gets mail"),
+        Kind::RecipientsUnknown => ("recipients", "Validate recipients"),
         Kind::SourceFailed { .. } => ("recipients", "Show the source"),
         Kind::AddressesWait { .. } => ("inboxes/waiting", "Check the addresses"),
-        Kind::FeedFailed { .. } => ("inboxes", "Show your people"),
+        Kind::FeedFailed { .. } => ("inboxes", "Show your users"),
         Kind::IssuerFailed { .. } | Kind::IssuerUnused => ("single-sign-on", "Test the sign-in"),
         Kind::SentWaiting { .. } | Kind::BoundReached(Bound::SentMail) => {
             ("sent?show=waiting", "Show this mail")
@@ -137,8 +137,8 @@ impl Summary {
         let mut problems = self.status.state.problems.iter();
         problems.find_map(|problem| match problem.kind {
             Kind::Expiring(_) => Some(("settings#down", "Keep mail longer")),
-            Kind::RefusesNodes { .. } => Some(("setup", "Let your server accept us")),
-            Kind::Stalled { .. } => Some(("mail", "See why mail waits")),
+            Kind::RefusesNodes { .. } => Some(("setup", "Set up your server")),
+            Kind::Stalled { .. } => Some(("mail", "See why mail is queued")),
             Kind::Refused { .. } => Some(("mail?state=refused", "Decide about refused mail")),
             Kind::OnHold => Some(("mail?state=on_hold", "Show mail on hold")),
             _ => None,

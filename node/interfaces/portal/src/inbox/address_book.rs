@@ -169,7 +169,10 @@ impl AddressBook {
         let quoted = format!("\u{201c}{:.100}\u{201d}", shown(typed));
         let similar = self.similar(typed);
         let (guess, doubt) = match similar[..] {
-            [] => (None, "is no known name. Type the whole address".to_owned()),
+            [] => (
+                None,
+                "is not a known name. Enter the full address".to_owned(),
+            ),
             [one] => (
                 Some(one),
                 format!("is now {one}. If that is right, press Send again"),
@@ -178,7 +181,7 @@ impl AddressBook {
                 let choices = Vec::from_iter(similar.iter().map(ToString::to_string)).join(" or ");
                 (
                     None,
-                    format!("fits several people. Type an address, such as {choices}"),
+                    format!("matches several people. Enter an address, such as {choices}"),
                 )
             }
         };
@@ -312,8 +315,8 @@ mod tests {
         sales | sales@a.test | press Send again
         Mia Santos | Mia Santos <mia@b.test> | press Send again
         Kim Lee | Kim Lee | <k1@a.test> or Kim Lee <k2@a.test>
-        boss | boss | no known name
-        ... | ... | no known name"#;
+        boss | boss | not a known name
+        ... | ... | not a known name"#;
 
     #[test]
     fn only_the_whole_name_of_one_colleague_becomes_an_address_without_a_question() {

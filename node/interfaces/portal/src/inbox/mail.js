@@ -62,7 +62,7 @@ for (const list of document.querySelectorAll("[data-fresh]")) {
     const page = parsed(answer?.ok ? await answer.text() : "");
     const fresh = page.querySelector("[data-fresh]");
     state.classList.toggle("lost", !fresh);
-    state.textContent = fresh ? "" : answer?.redirected ? "You are signed out. Reload this page." : "No connection. This list may lack new mail.";
+    state.textContent = fresh ? "" : answer?.redirected ? "You are signed out. Reload this page." : "No connection. New mail may be missing from this list.";
     if (!fresh) return;
     const rows = list.querySelectorAll("tr.unread").length;
     updateChildren(list, fresh);
@@ -90,7 +90,7 @@ function draftNotice(text, link, discard) {
   const notice = Object.assign(document.createElement("div"), { className: "notice plain" });
   const words = Object.assign(document.createElement("p"), { textContent: text });
   const button = Object.assign(document.createElement("button"), { type: "button", className: "plain", textContent: "Discard", onclick: discard });
-  notice.append(words, ...(link ? [Object.assign(document.createElement("a"), { href: link, textContent: "Go on writing" })] : []), button);
+  notice.append(words, ...(link ? [Object.assign(document.createElement("a"), { href: link, textContent: "Continue writing" })] : []), button);
   return notice;
 }
 

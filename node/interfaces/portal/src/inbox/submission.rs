@@ -248,7 +248,7 @@ async fn rejection(
         return Ok(None);
     };
     if query::policy(&view, &record.name)?.suspended.is_some() {
-        return Ok(Some("its domain takes no mail at present"));
+        return Ok(Some("its domain accepts no mail at the moment"));
     }
     let is_listed = query::takes_mail_for(&view, &domain, to.local())?;
     if !is_listed && query::defers_unlisted(&view, &domain, now())? {

@@ -289,7 +289,7 @@ fn recipients(all: &Recipients) -> Result<(Vec<Address>, Vec<Address>), Problem>
                 .is_some_and(|domain| domain.as_str().contains('.'))
         };
         let address = Address::parse(typed, true).ok().filter(has_dot);
-        address.ok_or_else(|| Problem::Wrong(format!("{typed} is not a whole address")))
+        address.ok_or_else(|| Problem::Wrong(format!("{typed} is not a complete address")))
     };
     let parse = |list: &[String]| list.iter().map(address).collect::<Result<Vec<_>, _>>();
     let (disclosed, blind) = (parse(&all.disclosed)?, parse(&all.blind)?);

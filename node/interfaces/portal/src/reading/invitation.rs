@@ -55,7 +55,7 @@ fn heading(facts: &Invitation) -> &'static str {
         (Purpose::Cancellation, Dates::OneOfSeries) if facts.has_more => "Some dates are cancelled",
         (Purpose::Cancellation, Dates::OneOfSeries) => "One date is cancelled",
         (Purpose::Cancellation, Dates::RestOfSeries) => "The remaining dates are cancelled",
-        (Purpose::Answer, _) => "Answer to an invitation",
+        (Purpose::Answer, _) => "Reply to an invitation",
         (Purpose::Proposal, _) => "Proposed change",
         (Purpose::ProposalDeclined, _) => "The proposed change is declined",
         (Purpose::Other, _) => "Event",

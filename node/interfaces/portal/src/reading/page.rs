@@ -184,7 +184,7 @@ impl Links {
         let list = |path: &str| asked.frame.link(with_parameter(path, "q", search));
         let own = with_parameter(&asked.link("", inside), "q", search);
         let back = match inside.split_last() {
-            Some((_, outside)) => (asked.link("", outside), "The message that has this one"),
+            Some((_, outside)) => (asked.link("", outside), "The enclosing message"),
             None if is_sent => (list("/inbox/sent"), "Sent"),
             None if asked.frame.is_inbox => (list(&asked.list), "Inbox"),
             None => (list(&asked.list), "Mail"),
@@ -240,7 +240,7 @@ impl Content {
         };
         let unchecked = || Verdict {
             level: Level::Unknown,
-            text: "This message was attached to another one, so nothing proves its sender."
+            text: "This message was attached to another one, so its sender cannot be verified."
                 .to_owned(),
         };
         Self {
@@ -310,7 +310,7 @@ impl Content {
                 "The text of this message is packed into its signature (S/MIME). Download it, and open it in a mail program."
             }
             Sealed::Outlook => {
-                "Outlook has packed the text of this message into winmail.dat. Only its files can be had here."
+                "Outlook has packed the text of this message into winmail.dat. Only its attachments are available here."
             }
         })
     }

@@ -34,7 +34,7 @@ use crate::{Portal, inbox};
 use flow::{Beginner, Callback, Flow, Intent};
 use step::{Content, Halt, Step, is_fault};
 
-const NO_ISSUER: &str = "This domain has no company sign-in.";
+const NO_ISSUER: &str = "This domain has no single sign-on.";
 const INBOX_SIGN_IN: &str = "/inbox/enter";
 
 #[derive(Template)]

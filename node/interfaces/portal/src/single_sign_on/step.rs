@@ -38,7 +38,7 @@ impl Step {
     pub(crate) fn from_content(content: Content) -> Self {
         Self {
             title: match content {
-                Content::Domain(_) | Content::Forward(_) => "Sign in with your company",
+                Content::Domain(_) | Content::Forward(_) => "Sign in with your company account",
                 Content::Code(_) => "Enter your code",
                 Content::Ended(..) => "You are not signed in",
             },

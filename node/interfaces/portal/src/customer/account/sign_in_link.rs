@@ -38,7 +38,8 @@ pub(crate) async fn enter(
 ) -> Result<Response, Problem> {
     let ended = || {
         Problem::Wrong(
-            "the link was used, or is too old. Go back, and open the portal again".to_owned(),
+            "the link was already used, or has expired. Go back, and open the portal again"
+                .to_owned(),
         )
     };
     let link = portal.session_key()?.read_link(

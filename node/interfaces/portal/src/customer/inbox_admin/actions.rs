@@ -195,7 +195,7 @@ impl Action<'_> {
             messages: Vec::new(),
             path: "inboxes",
             fields: self.fields.again(&[("add", "yes".to_owned())]),
-            yes: "Add them, and make the links".to_owned(),
+            yes: "Add them, and create the links".to_owned(),
             back: "inboxes".to_owned(),
         })
     }
@@ -250,9 +250,9 @@ impl Action<'_> {
 
     async fn ask(&self, ending: &Ending) -> Result<Response, Problem> {
         let effect = match self.counts().await?.in_state(LinkState::InUse) {
-            0 => "All links end for good. None of them is in use.".to_owned(),
+            0 => "All links are permanently revoked. None of them is in use.".to_owned(),
             number => format!(
-                "All links end for good. This signs out {} at once.",
+                "All links are permanently revoked. This signs out {} at once.",
                 people(number)
             ),
         };
@@ -284,10 +284,10 @@ struct Ending {
 
 const END_LINKS: Ending = Ending {
     verb: "end",
-    title: "End all links?",
-    afterwards: "Your people keep their private addresses, and can get new links there. No mail is lost.",
-    with_issuer: "People who have signed in with your company are signed out too, and can sign in again.",
-    button: "End all links",
+    title: "Revoke all links?",
+    afterwards: "Your users keep their private addresses, and can get new links there. No mail is lost.",
+    with_issuer: "Users who signed in with single sign-on are signed out too, and can sign in again.",
+    button: "Revoke all links",
 };
 
 const TURN_OFF: Ending = Ending {
@@ -295,6 +295,6 @@ const TURN_OFF: Ending = Ending {
     title: "Turn off inboxes?",
     afterwards: "The private addresses are deleted, and no link is mailed in an outage. Aliases and groups stay, and no \
                  mail is lost.",
-    with_issuer: "Single sign-on is turned off too. All who have used it are signed out, also administrators.",
-    button: "End all links, and turn off inboxes",
+    with_issuer: "Single sign-on is turned off too. Everyone who has used it is signed out, including administrators.",
+    button: "Revoke all links, and turn off inboxes",
 };

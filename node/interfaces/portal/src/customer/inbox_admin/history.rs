@@ -170,15 +170,15 @@ fn line(events: &[TraceEvent]) -> Option<Line> {
         at: Timestamp(event.at_ms),
         what: match event.kind.as_str() {
             READ => format!("Read {}", event.text),
-            LINK_MADE => format!("Made {links}"),
+            LINK_MADE => format!("Created {links}"),
             LINK_USED => "Used a link, or signed in".to_owned(),
-            _ => format!("Ended {links}"),
+            _ => format!("Revoked {links}"),
         },
         inboxes,
         message: MessageId::from_bytes(&event.message),
         subject: None,
         by: match event.by.as_str() {
-            VISITOR => "a visitor at the inbox sign-in".to_owned(),
+            VISITOR => "a visitor on the inbox sign-in page".to_owned(),
             name => name.to_owned(),
         },
         from: event.client.clone(),
@@ -210,9 +210,9 @@ mod tests {
             events(READ, "eve", 0..100),
         ];
         let (lines, older) = first_page(&all.concat(), false);
-        assert_eq!(lines[0].what, "Made 400 links");
+        assert_eq!(lines[0].what, "Created 400 links");
         assert_eq!(lines[0].inboxes.len(), 400);
-        assert_eq!(lines[1].what, "Made a link for p100");
+        assert_eq!(lines[1].what, "Created a link for p100");
         assert_eq!((lines.len(), older), (PAGE_LINES, Some(52)));
         assert_eq!(first_page(&all[0], false).1, None);
     }

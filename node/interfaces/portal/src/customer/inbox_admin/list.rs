@@ -105,19 +105,19 @@ pub(super) async fn show(
 
 pub(super) fn result(done: &str, mailed: u64) -> String {
     let text = match done {
-        "mail" if mailed == 0 => "No person waits for a link by mail.",
+        "mail" if mailed == 0 => "No one is waiting for a link by mail.",
         "mail" => return format!("{} on the way.", count_is(mailed, "link")),
-        "prolong" => "The links are prolonged.",
+        "prolong" => "The links were extended.",
         "revoke" => {
-            "The links of this inbox have ended. It gets no new one by mail until you make one here."
+            "The links of this inbox were revoked. It gets no new one by mail until you create one here."
         }
-        "end" => "All links have ended.",
+        "end" => "All links were revoked.",
         "on" => "Inboxes are on.",
-        "off" => "Inboxes are off, and all links have ended.",
+        "off" => "Inboxes are off, and all links were revoked.",
         "automatic" => "Your choice is saved.",
         "people" => "The list of people is saved.",
-        "removed" => "The person is removed, and their links have ended.",
-        "follow" => "People are taken from your directory. Reload this page in a moment.",
+        "removed" => "The person is removed, and their links were revoked.",
+        "follow" => "Users are being synced from your directory. Reload this page in a moment.",
         "unfollow" => "Your directory no longer changes this list.",
         "unbind" => "The sign-in is forgotten, and its sessions have ended.",
         "kept" => "The private addresses are kept, and get links again.",

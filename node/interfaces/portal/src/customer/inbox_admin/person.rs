@@ -115,7 +115,7 @@ impl Page {
     fn title(&self) -> String {
         match &self.stored {
             Some(stored) => format!("{}@{}", stored.inbox.name, self.frame.domain_name()),
-            None => "Add a person".to_owned(),
+            None => "Add a user".to_owned(),
         }
     }
 

@@ -74,7 +74,8 @@ pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Pro
 
 fn ask_before_removal(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
     let missing = people(fields.number("missing")?);
-    let effect = "The people whom your directory lacks are removed, and their links end for good. No mail is lost.";
+    let effect = "Users who are no longer in your directory are removed, and their links are permanently revoked. \
+     No mail is lost.";
     render(&Question {
         frame: admin.frame(),
         title: format!("Remove {missing}?"),

@@ -84,7 +84,7 @@ impl LastAction {
             Disposal::Dismiss => {
                 format!("{messages} dismissed. Dismissed mail stays in this list.")
             }
-            Disposal::Purge => format!("{messages} removed for good."),
+            Disposal::Purge => format!("{messages} permanently removed."),
             Disposal::Discard => return None,
         };
         if parameters.gone > 0 {
@@ -208,17 +208,17 @@ impl Form<'_> {
         let number = count(messages.len() as u64, "message");
         let named: Vec<String> = messages.iter().map(|(row, _)| row.id.to_string()).collect();
         let afterwards = if level >= level::FATES {
-            "The mail is then listed under Bounced, or under Dropped if its sender cannot be told."
+            "The mail is then listed under Bounced, or under Dropped if its sender cannot be notified."
         } else {
-            "The mail is removed for good."
+            "The mail is permanently removed."
         };
         Ok(Question {
             messages,
             ..self.question(
                 format!("Bounce {number}?"),
                 vec![format!(
-                    "The senders are told that their mail was not delivered to these recipients. You cannot take that \
-                     back. {afterwards}"
+                    "The senders are notified that their mail was not delivered to these recipients. You cannot undo \
+                     this. {afterwards}"
                 ).into()],
                 format!("Bounce {number}"),
                 &[("confirmed", "yes".to_owned()), ("id", named.join(","))],
@@ -370,13 +370,13 @@ fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'stat
         ),
         (Disposal::Purge, _) => (
             format!("Purge {number}"),
-            "The mail is removed for good. You cannot take that back.",
+            "The mail is permanently removed. You cannot undo this.",
         ),
         (Disposal::Delete | Disposal::Discard, _) => (
             format!("Delete {number}"),
-            "The senders are not told. You can restore deleted mail for 24 hours.",
+            "The senders are not notified. You can restore deleted mail for 24 hours.",
         ),
-        (Disposal::Bounce, _) => (format!("Bounce {number}"), "The senders are told."),
+        (Disposal::Bounce, _) => (format!("Bounce {number}"), "The senders are notified."),
         (Disposal::Undelete, _) => (
             format!("Restore {number}"),
             "The mail goes back to the list that it came from.",
@@ -391,7 +391,8 @@ fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'stat
         ),
         (Disposal::Redeliver, MailState::Delivered) => (
             format!("Deliver {number} again"),
-            "Your server has accepted this mail before. Copies older than those in this list are gone. A mailbox that still has a message gets it twice.",
+            "Your server has accepted this mail before. Copies older than those in this list are gone. \
+             A mailbox that still has a message gets a duplicate.",
         ),
         (Disposal::Redeliver, _) => (
             format!("Deliver {number} again"),
@@ -421,7 +422,7 @@ fn unnotified_by_hand(
         all.find_map(|to| Silence::for_recipient(&envelope, to.index, Cause::ByHand, false, level))
     });
     Ok(why.map(|why| Note {
-        text: format!("The sender will not be told: {why}.").into(),
+        text: format!("The sender will not be notified: {why}.").into(),
         is_warning: true,
     }))
 }

@@ -309,7 +309,7 @@ fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
 
 fn about(list: &List, policy: &Policy, has_fates: bool) -> String {
     if list.state.is_finished() && !has_fates {
-        return "This list begins when your provider has finished the upgrade of this service."
+        return "This list becomes available when your provider has finished upgrading this service."
             .to_owned();
     }
     let kept = kept_undelivered(policy);
@@ -318,18 +318,18 @@ fn about(list: &List, policy: &Policy, has_fates: bool) -> String {
             String::new()
         }
         MailState::Delivered if policy.delivered_kept_for().is_zero() => {
-            "This mail has waited here, and is on your server now. It stays in this list for 3 days.".to_owned()
+            "This mail was queued here, and is on your server now. It stays in this list for 3 days.".to_owned()
         }
         MailState::Delivered => kept_delivered(policy),
-        MailState::Bounced => format!("This mail was not delivered, and its senders are told. {kept}"),
+        MailState::Bounced => format!("This mail was not delivered, and its senders are notified. {kept}"),
         MailState::Dropped if list.only_missed => {
-            format!("This mail expired, and its senders were not told. {kept}")
+            format!("This mail expired, and its senders were not notified. {kept}")
         }
         MailState::Dropped => {
-            format!("This mail was not delivered, and its senders were not told. {kept}")
+            format!("This mail was not delivered, and its senders were not notified. {kept}")
         }
         MailState::Discarded => {
-            "A person deleted this mail, and its senders were not told. Its content is kept for 24 hours after that."
+            "Someone deleted this mail, and its senders were not notified. Its content is kept for 24 hours after that."
                 .to_owned()
         }
     }

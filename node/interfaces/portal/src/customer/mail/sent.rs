@@ -231,7 +231,10 @@ impl Viewer {
     ) -> Result<Message, KvError> {
         let recipients = self.recipients(view, &mail, now)?;
         let (from, subject) = match (&mail.written_by, mail.reverse_path.as_str()) {
-            (None, _) => ("This service", "A link to an inbox, or news of your server"),
+            (None, _) => (
+                "This service",
+                "An inbox sign-in link, or a notice that your server is back",
+            ),
             (Some(_), "") => ("(no sender)", mail.subject.as_str()),
             (Some(_), sender) => (sender, mail.subject.as_str()),
         };
@@ -387,7 +390,9 @@ impl ListPage {
             ("Queued", Filter::Waiting),
             ("Failed", Filter::Failed),
         ];
-        let links = self.may_read.then_some(("Links and news", Filter::Service));
+        let links = self
+            .may_read
+            .then_some(("Links and notices", Filter::Service));
         tabs.into_iter().chain(links).map(|(title, filter)| {
             let path = format!("/d/{}/sent?show={}", self.frame.domain, filter.word());
             (

@@ -116,10 +116,10 @@ fn events(outage: &Outage, curve: &[QueuePoint]) -> Vec<(Timestamp, String)> {
         (outage.notified_at, "We sent you a notice".to_owned()),
         (
             outage.links_mailed_at,
-            "Links to inboxes were mailed".to_owned(),
+            "Inbox sign-in links were mailed".to_owned(),
         ),
         (outage.until, "Your server came back".to_owned()),
-        (outage.resumed_at, "The pause of delivery ended".to_owned()),
+        (outage.resumed_at, "The delivery pause ended".to_owned()),
         (emptied_at(outage, curve), emptied),
     ];
     let mut events = Vec::from_iter(all.into_iter().filter_map(|(at, what)| Some((at?, what))));
@@ -184,8 +184,8 @@ fn mail(outage: &Outage) -> String {
     let fates = fates.iter().filter(|(number, _)| *number > 0);
     let fates = Vec::from_iter(fates.map(|(number, fate)| format!("{} {fate}", grouped(*number))));
     match outage.messages() {
-        0 if outage.until.is_none() => "No mail has come so far.".to_owned(),
-        0 => "No mail came.".to_owned(),
+        0 if outage.until.is_none() => "No mail has arrived so far.".to_owned(),
+        0 => "No mail arrived.".to_owned(),
         all if all == outage.delivered => {
             format!("We kept and delivered {}.", count(all, "message"))
         }
@@ -246,7 +246,7 @@ mod tests {
         let chart = report.chart.unwrap().to_string();
         let expected = [
             (0, "Your server went down"),
-            (15, "Links to inboxes were mailed"),
+            (15, "Inbox sign-in links were mailed"),
             (30, "We sent you a notice"),
             (90, "Your server came back"),
             (100, "All mail was delivered"),

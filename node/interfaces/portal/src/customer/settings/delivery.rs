@@ -66,12 +66,12 @@ pub(crate) async fn show(
 fn advice(obstacle: Refusal) -> &'static str {
     match obstacle {
         Refusal::NoTrustedFactor => {
-            "You can change this address once your account has had codes for seven days. Set them up on the page of \
-             your account. Until then, ask your provider."
+            "You can change this address once your account has had two-factor authentication for seven days. Set it \
+             up on your account page. Until then, ask your provider."
         }
         Refusal::NoWitness => {
-            "You can change this address once a confirmed mailbox has had your notices for seven days, and none was \
-             removed in that time. Add one under Notices. Until then, ask your provider."
+            "You can change this address once a confirmed mailbox has received your notices for seven days, and none \
+             was removed in that time. Add one under Notices. Until then, ask your provider."
         }
         Refusal::LacksRight => {
             "To change this address, ask the person who has your domain's main account, or your provider."

@@ -85,7 +85,7 @@ async fn page(
     let worst = checks.iter().find(|check| !check.is_ours);
     let verdict = match worst.map(|check| check.weight) {
         Some(Weight::Fault) => "There is a fault: mail may be lost, or go to the wrong server.",
-        _ if zone.is_none() => "Your records are not checked at present.",
+        _ if zone.is_none() => "Your records are not being checked at the moment.",
         Some(Weight::Warning) => "Your records work. Read the warnings.",
         Some(Weight::Good) => "Your records are correct.",
         None => "None of our servers could check the records.",

@@ -23,18 +23,18 @@ pub(crate) async fn ask(
         return Ok(Redirect::to(&format!("/d/{name}/settings")).into_response());
     };
     let then = format!(
-        "If you end the grace, the shorter lifetime applies at once: {} will expire now or within a day. A bounce \
-         that has reached its sender cannot be taken back.",
+        "If you end the grace period, the shorter lifetime applies at once: {} will expire now or within a day. \
+         A bounce that has reached its sender cannot be taken back.",
         count(grace.in_grace, "message")
     );
     render(&Question {
         frame: Frame::new(&who, record.name.as_str(), "settings"),
-        title: "End the day of grace now?".to_owned(),
+        title: "End the grace period now?".to_owned(),
         sentences: vec![grace.text, then.into()],
         messages: Vec::new(),
         path: "grace",
         fields: vec![("id".to_owned(), grace.since.0.to_string())],
-        yes: "End the grace".to_owned(),
+        yes: "End the grace period".to_owned(),
         back: "settings".to_owned(),
     })
 }

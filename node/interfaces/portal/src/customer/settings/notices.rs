@@ -120,7 +120,7 @@ pub(crate) async fn change(
             let to = shown_address(&added);
             match added.kind() {
                 TargetKind::Mail => Outcome::good(format!(
-                    "A mail with a code is on its way to {to}. Open its link, or type the code here."
+                    "A mail with a code is on its way to {to}. Open its link, or enter the code here."
                 )),
                 _ => Outcome {
                     secret: added.secret,

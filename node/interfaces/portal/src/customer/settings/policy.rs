@@ -116,7 +116,7 @@ pub(crate) async fn show(
         probation: choices(
             &[0, 600_000, HOUR_MS, DAY_MS, u64::MAX],
             chosen.probation,
-            "no time: every refusal counts",
+            "no retry: bounce at once",
         ),
         probe: choices(
             &[MINUTE_MS, 5 * MINUTE_MS, 15 * MINUTE_MS, HOUR_MS],
@@ -126,12 +126,12 @@ pub(crate) async fn show(
         yes: choices(
             &[HOUR_MS, 12 * HOUR_MS, DAY_MS, 7 * DAY_MS],
             chosen.yes,
-            "no time: ask every time",
+            "do not remember: ask every time",
         ),
         no: choices(
             &[5 * MINUTE_MS, 30 * MINUTE_MS, HOUR_MS, DAY_MS],
             chosen.no,
-            "no time: ask every time",
+            "do not remember: ask every time",
         ),
         while_up: while_up_word(policy.while_up),
         can_pass: cluster_level >= level::PASSED_SESSIONS,
@@ -160,7 +160,9 @@ pub(crate) async fn show(
         notice: match parameters.done.as_str() {
             "yes" => "Saved.",
             "same" => "Nothing was saved, because you have changed nothing.",
-            "ended" => "The grace has ended. The shorter lifetime applies to all queued mail.",
+            "ended" => {
+                "The grace period has ended. The shorter lifetime applies to all queued mail."
+            }
             _ => "",
         },
     })
@@ -237,7 +239,7 @@ fn choices(offered: &[u64], chosen: u64, zero: &str) -> Vec<Choice> {
     }
     let text = |ms: u64| match ms {
         0 => zero.to_owned(),
-        u64::MAX => "until you decide".to_owned(),
+        u64::MAX => "no retry: keep it until you decide".to_owned(),
         ms => span_in_words(Duration::from_millis(ms)),
     };
     let choice = |ms: u64| Choice {
@@ -381,7 +383,7 @@ fn pickup_acl(fields: &Fields, current: PickupAcl) -> Result<Option<PickupAcl>, 
     let added: Vec<&Network> = typed.iter().filter(|it| !shown.contains(it)).collect();
     let is_removed = |it: &Network| shown.contains(it) && !typed.contains(it);
     if fields.get("askers") == askers_word(true) && !added.is_empty() {
-        let why = "you have typed networks, but \"All clients\" is selected. Select \"Only these addresses and \
+        let why = "you have entered networks, but \"All clients\" is selected. Select \"Only these addresses and \
                    networks\", or remove them";
         return Err(Problem::Wrong(why.to_owned()));
     }

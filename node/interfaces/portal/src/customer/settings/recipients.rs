@@ -66,10 +66,10 @@ pub(crate) async fn show(
         "list" => "The list was changed.",
         "nothing" => "Nothing was changed: no name was added or removed.",
         "same" => "Nothing was changed: you have selected what the page showed.",
-        "confirmed" => "Confirmed. The lost names are no recipients any more.",
+        "confirmed" => "Confirmed. The lost names are no longer recipients.",
         "mode" => "Changed.",
-        "defer" => "Mail for names that are not listed is now deferred.",
-        "reject" => "Mail for names that are not listed is now rejected.",
+        "defer" => "Mail for unlisted recipients is now deferred.",
+        "reject" => "Mail for unlisted recipients is now rejected.",
         _ => "",
     };
     page(&portal, &who, &record, notice, String::new())
@@ -122,7 +122,7 @@ fn about_source(record: &SourceRecord) -> Sentence {
     };
     let url = recipient_source::shown_url(&record.source);
     let whole = if record.source.whole {
-        " Your provider has declared its answers whole."
+        " Your provider has declared this source complete."
     } else if record.is_partial {
         " Microsoft does not list dynamic distribution groups, so senders to other names are asked to try again."
     } else {
@@ -192,7 +192,7 @@ pub(crate) async fn change(
         let Some(mode) = fields.changed("mode")? else {
             return back("same");
         };
-        let wrong = || Problem::Wrong("select who gets mail".to_owned());
+        let wrong = || Problem::Wrong("select how recipients are validated".to_owned());
         match Mode::named(mode).ok_or_else(wrong)? {
             Mode::Listed => recipients::use_list(&portal.cluster, &person, &domain).await?,
             other => {
@@ -213,7 +213,7 @@ pub(crate) async fn change(
             Some("reject") => (false, "reject"),
             Some(_) => {
                 return Err(Problem::Wrong(
-                    "select the answer for other names".to_owned(),
+                    "select what happens to mail for unlisted recipients".to_owned(),
                 ));
             }
         };

@@ -132,13 +132,13 @@ fn answer(tested: &Tested) -> Answer {
         is_good: tested.outcome == Outcome::Accepted,
         reply: without_error_numbers(&tested.reply),
         text: match tested.outcome {
-            Outcome::Accepted => "Your server took the test message.".to_owned(),
+            Outcome::Accepted => "Your server accepted the test message.".to_owned(),
             Outcome::Refused => format!(
                 "Your server refused the test message. It {}.",
                 what_reply_means(&tested.reply)
             ),
             Outcome::Queued => {
-                "The test message is queued, and is tried again by itself.".to_owned()
+                "The test message is queued, and is retried automatically.".to_owned()
             }
             Outcome::Unknown => {
                 "The test message has left the queue, and your server's reply is not known."
@@ -167,6 +167,6 @@ mod tests {
         assert!(!refused.is_good && refused.reply.ends_with("TenantInboundAttribution"));
         tested.outcome = Outcome::Queued;
         tested.reply.clear();
-        assert!(answer(&tested).text.ends_with("by itself."));
+        assert!(answer(&tested).text.ends_with("is retried automatically."));
     }
 }

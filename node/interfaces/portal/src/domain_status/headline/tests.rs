@@ -235,7 +235,7 @@ fn the_headline_says_what_matters_most() {
             State::Queued,
             Tone::Bad,
             "1 message queued",
-            "expires in 23 hours, unless it is delivered before. For 1 expiring message, the sender will not be told.",
+            "expires in 23 hours, unless it is delivered before. For 1 expiring message, the sender will not be notified.",
         ),
         // Refused mail expires too.
         (
@@ -327,7 +327,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_whatever_else_happens() {
         summary(and(status, Kind::Missed { messages: 3 }))
     };
     let alone = missing(idle());
-    assert_eq!(alone.headline, "3 messages expired without a notice");
+    assert_eq!(alone.headline, "3 messages expired without a bounce");
     assert_eq!(alone.state, State::Missed);
     for summary in [alone, missing(delivering(1, 2))] {
         assert_eq!(summary.tone, Tone::Bad);
@@ -421,7 +421,7 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
                 policy: pass,
                 ..idle()
             },
-            "are connected to it",
+            "are passed through to it",
         ),
         (
             DomainStatus {
@@ -435,7 +435,7 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
                 by_mx: true,
                 ..queued(1)
             },
-            "your MX records name before ours are tried again",
+            "your MX records list before ours are tried again",
         ),
         (
             DomainStatus {
@@ -479,7 +479,7 @@ fn the_owner_is_warned_before_the_quota_is_full() {
         text.contains("97% full. When it is full, senders"),
         "{text}"
     );
-    for (for_good, fate) in [(false, "try again later"), (true, "gets it back")] {
+    for (for_good, fate) in [(false, "try again later"), (true, "bounces at once")] {
         let full = of(100, for_good, Kind::Full { for_good });
         assert_eq!((full.state, full.tone), (State::Full, Tone::Bad));
         assert!(full.text.to_string().contains(fate), "{}", full.text);

@@ -174,7 +174,7 @@ fn advice(obstacle: Refusal) -> &'static str {
         }
         Refusal::NotFinalized => "Your provider has to finish an upgrade first.",
         Refusal::LacksRight => {
-            "Only an account that has a password, may read all mail and is no invited colleague can change this."
+            "Only an account that has a password, may read all mail and is not an invited colleague can change this."
         }
         _ => "Single sign-on is not possible for this domain now. Ask your provider.",
     }
@@ -210,7 +210,7 @@ fn question(who: &SignedIn, domain: &Domain, issuer: IssuerView) -> Question {
         title: "Turn off single sign-on?".to_owned(),
         sentences: vec![
             format!("All people who have signed in through {} are signed out. That includes you, if you did.", issuer.url).into(),
-            "Passwords and links to inboxes go on working. If you turn it on again, each account must be linked again.".into(),
+            "Passwords and sign-in links keep working. If you turn it on again, each account must be linked again.".into(),
         ],
         messages: Vec::new(),
         path: PATH,
