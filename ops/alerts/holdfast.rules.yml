@@ -1,8 +1,8 @@
 # Alert rules for Prometheus. prometheus.yml, beside this file, loads them. The job must be called holdfast.
-# Each rule judges one cluster: the targets that have the same label `cluster`, or none.
+# Each rule applies to one cluster: the targets that have the same `cluster` label, or none.
 # Each alert has a runbook, which the package installs beside this file.
 #
-# The label `cause` is `cluster` or `customer`. Only the cluster's trouble is ever `critical`.
+# The label `cause` is `cluster` or `customer`. Only problems of the cluster are ever `critical`.
 # A drill that passes raises no alert: on a node that simulates a failure, holdfast_drill_pretends is 1. Nor does the first
 # half hour of a drain.
 groups:
@@ -30,7 +30,7 @@ groups:
           severity: critical
           cause: cluster
         annotations:
-          summary: "{{ $labels.instance }} has no leader with a quorum, and answers senders 451"
+          summary: "{{ $labels.instance }} has no leader with a quorum, and defers senders with 451"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNoQuorum.md
       - alert: HoldfastStalled
         expr: max by (cluster) (holdfast_raft_stalled) == 1
@@ -39,17 +39,17 @@ groups:
           severity: critical
           cause: cluster
         annotations:
-          summary: "There is a leader, but entries do not commit: no mail is accepted or delivered"
+          summary: "There is a leader, but nothing is being committed: no mail is accepted or delivered"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastStalled.md
       - alert: HoldfastLinkBroken
-        # A link that flaps makes one alert, and a single break of less than two minutes makes none.
+        # A flapping link raises one alert, and a single interruption of less than two minutes raises none.
         expr: max_over_time(holdfast_link_broken[5m]) == 1 unless on(cluster) max by (cluster) (max_over_time(holdfast_drill_pretends[5m])) == 1
         for: 7m
         labels:
           severity: warning
           cause: cluster
         annotations:
-          summary: "The link from {{ $labels.instance }} to {{ $labels.peer }} is broken, or breaks again and again"
+          summary: "The network link from {{ $labels.instance }} to {{ $labels.peer }} is broken or flapping"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastLinkBroken.md
       - alert: HoldfastStatesDiffer
         # Only the leader reports this, so the alert has to outlast an election.
@@ -77,7 +77,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "A node lacks bodies; the fewest good copies of a message: {{ $value }}"
+          summary: "A node is missing stored messages. Fewest good copies of a message: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastCopiesMissing.md
       - alert: HoldfastMailDamaged
         expr: max by (cluster) (holdfast_damaged_messages) > 0
@@ -85,7 +85,7 @@ groups:
           severity: critical
           cause: cluster
         annotations:
-          summary: "Messages of which no node that answers has a good copy: {{ $value }}"
+          summary: "Messages with no good copy on any reachable node: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailDamaged.md
       - alert: HoldfastNoFailureTolerance
         expr: (holdfast_raft_voters_healthy or holdfast_raft_voters_answering) - floor(holdfast_raft_voters / 2) < 2 unless on(cluster) max by (cluster) (holdfast_drill_pretends) == 1 unless on(cluster) (changes(holdfast_drained[30m]) > 0 and last_over_time(holdfast_drained[30m]) == 1)
@@ -94,7 +94,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "No spare node: if one more node fails, no mail is accepted"
+          summary: "No fault tolerance: if one more node fails, no mail is accepted"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNoFailureTolerance.md
       - alert: HoldfastNodeDown
         expr: 'up{job="holdfast"} == 0 unless on(cluster, instance) (changes(holdfast_drained[30m]) > 0 and last_over_time(holdfast_drained[30m]) == 1)'
@@ -112,7 +112,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "Servers that refuse {{ $labels.node }}, or that it cannot reach: {{ $value }}. The other nodes try meanwhile"
+          summary: "Servers that refuse {{ $labels.node }}, or that it cannot reach: {{ $value }}. The other nodes attempt delivery meanwhile"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNodeBlocked.md
       - alert: HoldfastBouncesRefused
         expr: max by (cluster) (holdfast_receivers_refusing_bounces) > 0
@@ -121,7 +121,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "{{ $value }} receivers refuse bounces from all nodes"
+          summary: "{{ $value }} receiving servers refuse bounces from all nodes"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastBouncesRefused.md
       - alert: HoldfastLeaderFlapping
         # A drain may move the leader once, and a drill twice.
@@ -144,7 +144,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "{{ $labels.instance }} is behind the log: it delivers nothing, and its portal and API do not answer"
+          summary: "{{ $labels.instance }} is behind on the Raft log: it delivers nothing, and its portal and API do not answer"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastApplyLag.md
       - alert: HoldfastFlushSlow
         expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(holdfast_disk_flush_seconds_bucket[5m]))) > 0.25
@@ -153,7 +153,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to make a write durable"
+          summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to flush a write"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastFlushSlow.md
       - alert: HoldfastDiskFilling
         expr: holdfast_disk_free_bytes / holdfast_disk_total_bytes < 0.15
@@ -189,7 +189,7 @@ groups:
           severity: warning
           cause: customer
         annotations:
-          summary: "Messages of {{ $labels.domain }} that expire within a day: {{ $value }}"
+          summary: "Messages for {{ $labels.domain }} that expire within a day: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBackSoon.md
       - alert: HoldfastMailGivenBack
         expr: >-
@@ -215,7 +215,7 @@ groups:
           severity: warning
           cause: customer
         annotations:
-          summary: "Messages of {{ $labels.domain }} that expire within a day, because its lifetime was shortened: {{ $value }}"
+          summary: "Messages for {{ $labels.domain }} that expire within a day, because its queue lifetime was shortened: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastLifetimeShortened.md
       - alert: HoldfastRecipientsLost
         expr: max by (cluster, domain) (holdfast_lost_recipient_names) > 0
@@ -224,7 +224,7 @@ groups:
           severity: warning
           cause: customer
         annotations:
-          summary: "The list of recipients of {{ $labels.domain }} has lost {{ $value }} names at once"
+          summary: "The recipient list of {{ $labels.domain }} has lost {{ $value }} entries at once"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastRecipientsLost.md
       - alert: HoldfastDeliveryStalled
         expr: max by (cluster) (holdfast_domains{state="stalled"}) > 0
@@ -233,7 +233,7 @@ groups:
           severity: warning
           cause: customer
         annotations:
-          summary: "A primary answers, and accepts none of its queued mail"
+          summary: "A primary is up, but accepts none of its queued mail"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDeliveryStalled.md
       - alert: HoldfastPrimaryRefuses
         expr: max by (cluster) (holdfast_domains{state=~"refused|refuses_nodes"}) > 0
@@ -242,7 +242,7 @@ groups:
           severity: warning
           cause: customer
         annotations:
-          summary: "A primary refuses the nodes, or most mail of proven senders"
+          summary: "A primary refuses the nodes, or most mail from authenticated senders"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastPrimaryRefuses.md
       - alert: HoldfastNotAccepting
         expr: >-
@@ -263,7 +263,7 @@ groups:
           severity: critical
           cause: cluster
         annotations:
-          summary: "No other node reaches port 25 of {{ $labels.instance }}, so senders probably do not either"
+          summary: "No other node can reach port 25 of {{ $labels.instance }}, so senders probably cannot either"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastPortUnreachable.md
       - alert: HoldfastTurnedAway
         expr: rate(holdfast_mail_turned_away_total[5m]) > 0.1
@@ -272,7 +272,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "{{ $labels.instance }} rejects clients, because it has too many connections"
+          summary: "{{ $labels.instance }} defers clients with 421, because it has too many connections"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastTurnedAway.md
       - alert: HoldfastMayArriveTwice
         expr: round(sum by (cluster) (increase(holdfast_courier_in_doubt_total[1h])) + sum by (cluster) (increase(holdfast_courier_unrecorded_total[1h]))) > 10
@@ -280,7 +280,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "{{ $value }} messages may arrive twice"
+          summary: "{{ $value }} messages may be delivered twice"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMayArriveTwice.md
       - alert: HoldfastBodiesUnreadable
         expr: increase(holdfast_courier_unreadable_total[15m]) > 0
@@ -297,7 +297,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "The certificate for {{ $labels.use }} on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "The certificate for {{ $labels.use }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastCertificateEnds.md
       - alert: HoldfastCertificateNotRenewed
         expr: holdfast_certificate_expiry_timestamp_seconds{use="cluster"} - time() < 60 * 86400
@@ -360,5 +360,5 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "No {{ $labels.kind }} drill has run to its end for {{ $value | humanizeDuration }}"
+          summary: "No {{ $labels.kind }} drill has completed for {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDrillOverdue.md

@@ -1,5 +1,5 @@
-# Prometheus for a Holdfast cluster. Run it on a machine that is no node. Copy this file and holdfast.rules.yml to
-# /etc/prometheus, and change the lines that say `change`. Then type `promtool check config /etc/prometheus/prometheus.yml`.
+# Prometheus for a Holdfast cluster. Run it on a machine that is not a node. Copy this file and holdfast.rules.yml to
+# /etc/prometheus, and change the lines that say `change`. Then run `promtool check config /etc/prometheus/prometheus.yml`.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -15,7 +15,7 @@ alerting:
 scrape_configs:
   - job_name: holdfast                      # the rules need this name
     static_configs:
-      # One such entry for each cluster.
+      # Add one such entry for each cluster.
       - labels:
           cluster: main
         targets:                            # change: where each node has its metrics.listen
