@@ -17,6 +17,7 @@ use holdfast_operations::accounts::Authenticator;
 use holdfast_operations::notices::message::NoticeMail;
 use holdfast_operations::notices::{event_type, webhook};
 use holdfast_operations::provider::brand::Branding;
+use holdfast_operations::shared_settings::portal_url;
 use holdfast_smtp::login::Login;
 use holdfast_smtp::reply::Reply;
 
@@ -44,8 +45,6 @@ impl Logins for SmtpLogins {
 
 pub(super) struct BrandedNotifier {
     pub(super) resolver: Arc<Resolver>,
-    /// The URL of the portal, for links.
-    pub(super) portal: Option<String>,
 }
 
 impl Notifier for BrandedNotifier {
@@ -54,6 +53,7 @@ impl Notifier for BrandedNotifier {
     }
 
     fn write_mail(&self, cluster: &Cluster, notice: Notice<'_>) -> Result<Vec<u8>, KvError> {
+        let portal = portal_url(cluster);
         let me = cluster.me();
         let first = cluster.members().into_iter().min_by_key(|it| it.id);
         let mail = NoticeMail {
@@ -62,7 +62,7 @@ impl Notifier for BrandedNotifier {
             target: notice.target,
             node: &ascii(&me.smtp_name),
             cluster: &ascii(&first.as_ref().unwrap_or(me).smtp_name),
-            portal: self.portal.as_deref(),
+            portal: portal.as_deref(),
             head: &Branding::read(&cluster.view())?,
         };
         Ok(mail.write())
@@ -75,13 +75,14 @@ impl Notifier for BrandedNotifier {
     ) -> BoxFuture<'a, Result<(Outcome, String), KvError>> {
         Box::pin(async move {
             let brand = Branding::read(&cluster.view())?.brand;
+            let portal = portal_url(cluster);
             let sending = webhook::send(
                 cluster,
                 &self.resolver,
                 notice.owner,
                 notice.target,
                 notice.events,
-                self.portal.as_deref(),
+                portal.as_deref(),
                 &brand,
             );
             Ok(sending.await)

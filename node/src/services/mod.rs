@@ -127,7 +127,6 @@ impl Node {
             cluster,
         };
         let dns = Arc::new(resolver.clone());
-        let portal_port = listeners.portal_port();
         let requests = Arc::new(PickupRequests::default());
 
         services.start(Stage::Cluster, "monitor", Off, |stop| {
@@ -157,24 +156,19 @@ impl Node {
             holdfast_operations::domains::recipient_source::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "outage mails", Off, |stop| {
-            holdfast_operations::inbox_links::run(
-                cluster.clone(),
-                config.portal_url(portal_port),
-                stop,
-            )
+            holdfast_operations::inbox_links::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "issuers", Off, |stop| {
-            holdfast_operations::accounts::issuer_check::run(
-                cluster.clone(),
-                config.portal_url(portal_port),
-                stop,
-            )
+            holdfast_operations::accounts::issuer_check::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "drill", Off, |stop| {
             drill::run(cluster.clone(), dns.clone(), stop)
         });
         services.start(Stage::Cluster, "certificate", Off, |stop| {
             acme::run(cluster.clone(), dns.clone(), stop)
+        });
+        services.start(Stage::Cluster, "shared settings", Off, |stop| {
+            holdfast_operations::shared_settings::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "readiness", Off, |stop| {
             readiness::run(cluster.clone(), stop)
@@ -189,7 +183,6 @@ impl Node {
             let mut options = settings.delivery.clone();
             options.notifier = Some(Arc::new(adapters::BrandedNotifier {
                 resolver: dns.clone(),
-                portal: config.portal_url(portal_port),
             }));
             delivery::run(options, cluster.clone(), dns, stop)
         });
@@ -243,7 +236,6 @@ impl Node {
                 release: requests,
                 password_reset: config.portal.password_reset,
                 relay: settings.delivery.relay_via.clone(),
-                url: config.portal_url(portal_port).unwrap_or_default(),
                 inbound: settings.inbound.clone(),
                 sandbox_key: config.sandbox_key.clone(),
             };

@@ -23,6 +23,7 @@ mod notices;
 mod pages;
 mod plans;
 mod service;
+mod settings;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -91,8 +91,6 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The state that all handlers of the customers' pages, the inboxes and the API share.
 struct Portal {
     cluster: Cluster,
-    /// The portal's base URL, for links.
-    url: String,
     sandbox_key: Option<String>,
     authenticator: Arc<Authenticator>,
     release: Arc<PickupRequests>,
@@ -118,6 +116,13 @@ struct Portal {
     stopping: watch::Receiver<bool>,
 }
 
+impl Portal {
+    /// The portal's base URL, for links. A node that serves the portal always has one.
+    fn url(&self) -> String {
+        holdfast_operations::shared_settings::portal_url(&self.cluster).unwrap_or_default()
+    }
+}
+
 /// What a node needs to serve the portal.
 pub struct Options {
     pub listener: Listener,
@@ -129,7 +134,6 @@ pub struct Options {
     pub tls: Arc<ArcSwap<WebServer>>,
     pub authenticator: Arc<Authenticator>,
     pub release: Arc<PickupRequests>,
-    pub url: String,
     pub password_reset: bool,
     /// The relay for mail to other domains.
     pub relay: Option<Arc<Relay>>,
@@ -148,16 +152,10 @@ pub fn run(options: Options, cluster: Cluster, stop: CancellationToken) -> BoxFu
         let (to_pages, stopping) = watch::channel(*closing.borrow());
         let ending = end_open_pages(cluster.clone(), closing, to_pages);
         let _ending = AbortOnDropHandle::new(spawn(ending));
-        let resets = Resets::new(
-            cluster.clone(),
-            options.url.clone(),
-            options.relay,
-            stop.clone(),
-        );
+        let resets = Resets::new(cluster.clone(), options.relay, stop.clone());
         let portal = Arc::new(Portal {
             resets: options.password_reset.then_some(resets),
             stopping,
-            url: options.url,
             sandbox_key: options.sandbox_key,
             cluster,
             authenticator: options.authenticator,

@@ -124,7 +124,7 @@ pub(super) async fn inbox(
     let lifetime = LinkLifetime::from_hours(&portal.cluster, 0).await?;
     let made = handout::make(
         &portal.cluster,
-        &portal.url,
+        &portal.url(),
         &person,
         domain,
         &names,

@@ -97,11 +97,8 @@ impl Config {
 
     fn check_hosts(&self) -> Result<(), Invalid> {
         check_host_name("smtp.name", &self.smtp.name)?;
-        if let Some(url) = &self.portal.url
-            && !url.parse().is_ok_and(|url| is_https_root(&url))
-        {
-            let why = "must be a URL without a path, such as https://portal.example.net";
-            return Err(Invalid::new("portal.url", why));
+        if let Some(url) = &self.portal.url {
+            parse_portal_url(url).map_err(|why| Invalid::new("portal.url", why))?;
         }
         for (key, address) in [
             ("smtp.public_address", self.smtp.public_address.as_ref()),
@@ -182,13 +179,8 @@ impl Config {
         let Some(text) = &self.smtp.postmaster else {
             return Ok(());
         };
-        match Address::parse(text, true) {
-            Ok(address) if address.domain().is_some() && address.as_str().is_ascii() => Ok(()),
-            _ => Err(Invalid::new(
-                "smtp.postmaster",
-                format!("`{text}` is not an address with a domain, such as ops@holdfast.example"),
-            )),
-        }
+        let parsed = parse_postmaster(text).map(drop);
+        parsed.map_err(|why| Invalid::new("smtp.postmaster", why))
     }
 
     fn check_files(&self) -> Result<(), Invalid> {
@@ -312,6 +304,26 @@ pub(super) fn check_range(
 }
 
 /// Whether the URL has `https`, a host, perhaps a port, and nothing else.
+/// The value of `smtp.postmaster`, with its domain in A-labels. The error says why it is not valid.
+pub fn parse_postmaster(text: &str) -> Result<String, String> {
+    match Address::parse(text, true) {
+        Ok(address) if address.domain().is_some() && address.as_str().is_ascii() => {
+            Ok(address.to_string())
+        }
+        _ => Err(format!(
+            "`{text}` is not an address with a domain, such as ops@holdfast.example"
+        )),
+    }
+}
+
+/// The value of `portal.url`, without a final slash. The error says why it is not valid.
+pub fn parse_portal_url(text: &str) -> Result<String, String> {
+    if text.parse().is_ok_and(|url| is_https_root(&url)) {
+        return Ok(text.trim_end_matches('/').to_owned());
+    }
+    Err("must be a URL without a path, such as https://portal.example.net".to_owned())
+}
+
 fn is_https_root(url: &Uri) -> bool {
     let has_host = url.authority().is_some_and(|authority| {
         let is_port_valid = authority.as_str() == authority.host() || authority.port().is_some();

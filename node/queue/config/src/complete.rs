@@ -16,10 +16,10 @@ const CLUSTER_PORT: u16 = 7400;
 const COLLECTOR_PORT: u16 = 4317;
 
 impl Config {
-    /// The portal's URL, without a final slash. `port` is where the portal listens: a socket unit may have opened it, so
-    /// the file need not say. `None`: this node has neither `portal.url` nor a portal.
-    pub fn portal_url(&self, port: Option<u16>) -> Option<String> {
-        if let Some(url) = &self.portal.url {
+    /// The portal's URL, without a final slash. `shared` is the cluster's setting. `port` is where the portal listens: a
+    /// socket unit may have opened it, so the file need not say. `None`: there is no URL, and this node has no portal.
+    pub fn portal_url(&self, shared: Option<String>, port: Option<u16>) -> Option<String> {
+        if let Some(url) = self.portal.url.clone().or(shared) {
             return Some(url.trim_end_matches('/').to_owned());
         }
         let name = holdfast_net::dns::ascii(&self.smtp.name);

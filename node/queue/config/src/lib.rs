@@ -29,6 +29,7 @@ use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_smtp::PORT;
 use serde::{Deserialize, Serialize};
 
+pub use check::{parse_portal_url, parse_postmaster};
 pub use error::ConfigError;
 pub use filters::Filters;
 pub use mistakes::nearest;
@@ -101,10 +102,6 @@ fn unknown_region() -> String {
     UNKNOWN_REGION.to_owned()
 }
 
-const NO_POSTMASTER: &str = "smtp.postmaster is missing: mail to <postmaster>, and answers to notifications of this \
-     server, are deferred unless the cluster is a backup for the domain of smtp.name; set it to the address of the \
-     person who runs this server";
-
 impl Config {
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let bytes = std::fs::read(path).map_err(|error| ConfigError {
@@ -161,12 +158,9 @@ impl Config {
                 self.smtp.name
             )
         };
-        let no_postmaster = self.smtp.postmaster.is_none();
-        let no_postmaster = no_postmaster.then(|| NO_POSTMASTER.to_owned());
         unreachable
             .map(warning)
             .into_iter()
-            .chain(no_postmaster)
             .chain(self.trusts_all_as_proxies())
             .chain(self.lacks_relay_password())
             .chain(self.lacks_client_secret())

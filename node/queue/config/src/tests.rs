@@ -228,7 +228,7 @@ fn a_node_that_does_not_know_where_senders_come_to_is_warned() {
         let warnings = with("public_address = \"mx1.holdfast.example:25\"");
         assert_eq!(warnings, [""; 0], "{listen}");
     }
-    assert_eq!(parse(LEAST).unwrap().warnings(), [NO_POSTMASTER]);
+    assert_eq!(parse(LEAST).unwrap().warnings(), [""; 0]);
 }
 
 #[test]
@@ -237,11 +237,11 @@ fn a_missing_password_and_a_network_of_all_clients_are_warned_of() {
     let text = LEAST.replace("[smtp]", "[smtp]\nproxies = \"::/0\"") + relay;
     let warnings = parse(&text).unwrap().warnings();
     assert!(
-        warnings[1].starts_with("smtp.proxies has ::/0"),
+        warnings[0].starts_with("smtp.proxies has ::/0"),
         "{warnings:?}"
     );
     assert!(
-        warnings[2].contains("/nonexistent has no password"),
+        warnings[1].contains("/nonexistent has no password"),
         "{warnings:?}"
     );
 }
@@ -250,7 +250,7 @@ fn a_missing_password_and_a_network_of_all_clients_are_warned_of() {
 fn the_issuer_of_the_console_needs_https_and_all_its_keys() {
     let keys = "issuer = 'https://i.example/staff'\nurl = 'https://c.example:8444'\nclient_id = 'c'\nclient_secret_file = '/nonexistent'\n";
     let with = |keys: &str| parse(&format!("{LEAST}[console]\n{keys}"));
-    assert!(with(keys).unwrap().warnings()[1].contains("/nonexistent has no secret"));
+    assert!(with(keys).unwrap().warnings()[0].contains("/nonexistent has no secret"));
     for (old, new, why) in [
         ("https://i", "http://i", "console.issuer: must be a URL"),
         (":8444", "/path", "console.url: must be a URL"),

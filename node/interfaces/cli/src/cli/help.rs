@@ -24,7 +24,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "holdfast cluster",
         &[
             ("Members", "status init invite join leave transfer-leader"),
-            ("DNS and certificates", "dns acme rotate-ca"),
+            ("Settings, DNS and certificates", "settings dns acme rotate-ca"),
             (
                 "Upgrade and recovery",
                 "finalize-upgrade recover nodes-back",

@@ -4,6 +4,7 @@ pub(crate) mod acme;
 mod backup_file;
 mod dns;
 pub(crate) mod recover;
+pub(crate) mod settings;
 pub(crate) mod snapshot;
 
 use std::io::Read;
@@ -63,6 +64,10 @@ pub(crate) enum Cluster {
     Leave(Leave),
     /// Show the nodes, and how many of them can fail
     Status,
+    /// Show or change the settings that all nodes share
+    ///
+    /// A change takes effect at once, also on nodes that join later. A value in a node's configuration file wins on that node.
+    Settings(settings::SettingsChange),
     /// Print and check the records that bounces and notices need, for your own zone
     ///
     /// Customers include the first name in their SPF records.
@@ -156,6 +161,7 @@ pub(crate) async fn run(
             }
             return Ok(exit);
         }
+        Cluster::Settings(asked) => settings::run(&mut client, asked, output).await?,
         Cluster::Dns => dns::print_records(&mut client, output).await?,
         Cluster::RotateCa { finish, dry_run } => {
             rotate_ca(&mut client, RotateCaRequest { dry_run, finish }, output).await?;

@@ -18,20 +18,17 @@ const NAME: &str = "postmaster";
 /// The time limit for the whole dialogue. The node may have to verify the mailbox at a primary.
 const TIME_MAX: Duration = Duration::from_secs(15);
 
-const FIX: &str = "smtp.postmaster must be a mailbox that exists, in a domain that `holdfast domain list` shows; after a \
-                   change: systemctl reload holdfast";
+const FIX: &str = "name a mailbox that exists, in a protected domain: holdfast cluster settings --postmaster ADDRESS. \
+                   smtp.postmaster in the configuration file overrides that";
 
 /// `is_member`: the node runs, can be asked by this user, and belongs to a cluster.
 pub(super) async fn check(config: &Config, is_member: bool) -> Check {
     let Some(listen) = config.smtp.listen.first().filter(|_| is_member) else {
-        return match config.smtp.postmaster {
-            Some(_) => Check::warn(
-                NAME,
-                "it is not known yet whether the node takes mail to <postmaster>",
-                "check again as root when the node runs and belongs to a cluster",
-            ),
-            None => Check::warn(NAME, "smtp.postmaster is not set", FIX),
-        };
+        return Check::warn(
+            NAME,
+            "it is not known yet whether the node accepts mail to <postmaster>",
+            "check again as root when the node runs and belongs to a cluster",
+        );
     };
     let asked = tokio::time::timeout(TIME_MAX, ask(local(*listen))).await;
     judge(asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())))

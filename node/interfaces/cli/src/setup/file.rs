@@ -2,6 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::{self, Write as _};
+use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,7 @@ use holdfast_mail::auth::dmarc::registered;
 use holdfast_net::node_finder::NodeFinder;
 
 use super::FAILED;
-use super::service::Service;
+use super::service::{PORT_80_IS_TAKEN, Service};
 use crate::client::{self, FILE_DEFAULT};
 use crate::failure::{Exit, Failure};
 
@@ -21,7 +22,7 @@ pub(super) struct Inputs {
     /// The node's name in customers' MX records, such as mx1.holdfast.example
     #[arg(value_name = "MX-NAME", value_parser = mx_name)]
     mx_name: String,
-    /// What fails together, such as a data centre [default: not known]
+    /// Its failure domain, such as a data centre [default: not known]
     #[arg(long)]
     region: Option<String>,
     /// What operators call the node [default: its MX name without the domain]
@@ -30,7 +31,7 @@ pub(super) struct Inputs {
     /// Where the other nodes connect to it [default: its MX name, port 7400]
     #[arg(long, value_name = "HOST[:PORT]")]
     address: Option<String>,
-    /// Who gets mail to `<postmaster>`, in a domain that the cluster will protect
+    /// Who gets mail to `<postmaster>`, in a domain that the cluster will protect; the other nodes use it too
     #[arg(long, value_name = "ADDRESS")]
     postmaster: Option<String>,
 }
@@ -61,7 +62,8 @@ impl NodeFile {
         inputs: &Inputs,
         service: Service,
     ) -> Result<Self, Failure> {
-        let text = inputs.text(path, service);
+        let lists_port_80 = service == Service::ByHand && !is_port_80_taken();
+        let text = inputs.text(path, service, lists_port_80);
         let wanted = Config::parse(&text, path);
         let mut config =
             wanted.map_err(|error| Failure::new(FAILED, error.what).exit(Exit::Usage))?;
@@ -73,6 +75,9 @@ impl NodeFile {
                 check_address(&config).await?;
             }
             create(path, &text).map_err(|error| unwritten(path, &error))?;
+            if service == Service::ByHand && !lists_port_80 {
+                eprintln!("warning: {PORT_80_IS_TAKEN}");
+            }
         } else {
             let found = client::read_config(path)?;
             inputs.check_agreement(path, &config, &found)?;
@@ -96,7 +101,7 @@ impl NodeFile {
         } = &self.config;
         let verb = if self.is_new { "Wrote" } else { "Kept" };
         format!(
-            "{verb} {}: node {name}, MX name {}, address {}, region {region}.",
+            "{verb} {}: node {name}, MX host name {}, address {}, region {region}.",
             self.path.display(),
             smtp.name,
             cluster.address
@@ -105,7 +110,7 @@ impl NodeFile {
 }
 
 impl Inputs {
-    fn text(&self, path: &Path, service: Service) -> String {
+    fn text(&self, path: &Path, service: Service, lists_port_80: bool) -> String {
         let line = |key: &str, value: &str| format!("{key} = {}\n", toml::Value::from(value));
         let optional = |key: &str, value: &Option<String>, example: &str| match value {
             Some(value) => line(key, value),
@@ -144,6 +149,9 @@ impl Inputs {
             // systemd makes this folder at each start.
             lines.push(line("admin.socket", client::SOCKET_DEFAULT));
         }
+        if lists_port_80 {
+            lines.push("acme.listen = [\"0.0.0.0:80\", \"[::]:80\"]\n".to_owned());
+        }
         if is_usual {
             lines.push(line("metrics.listen", "127.0.0.1:9400"));
         }
@@ -173,10 +181,16 @@ impl Inputs {
         let fix = if holdfast_cluster::is_there(&found.data_dir) {
             "the node belongs to a cluster already. To change it, edit the file, and restart the node".to_owned()
         } else {
-            format!("if the file is wrong, remove it (rm {file}), and type this command again")
+            format!("if the file is wrong, remove it (rm {file}), and run this command again")
         };
         Err(Failure::new(FAILED, why).exit(Exit::Refused).fix(fix))
     }
+}
+
+fn is_port_80_taken() -> bool {
+    let is_in_use = |error: io::Error| error.kind() == io::ErrorKind::AddrInUse;
+    TcpListener::bind((Ipv4Addr::UNSPECIFIED, 80)).is_err_and(is_in_use)
+        || TcpListener::bind((Ipv6Addr::UNSPECIFIED, 80)).is_err_and(is_in_use)
 }
 
 /// `mx1` for mx1.holdfast.example, and `mx-eu` for mx.eu.holdfast.example.
@@ -200,7 +214,7 @@ fn check_no_data(path: &Path, config: &Config) -> Result<(), Failure> {
     }
     let (file, dir) = (path.display(), config.data_dir.display());
     let why = format!("{dir} has the data of a node, but there is no {file}. Nothing was changed");
-    let fix = "put that node's file back. To begin anew, move its data away: it may have the last copy of a message";
+    let fix = "restore that node's configuration file. To start afresh, move its data away: it may have the last copy of a message";
     Err(Failure::new(FAILED, why).exit(Exit::Refused).fix(fix))
 }
 
@@ -280,7 +294,7 @@ mod tests {
             postmaster: Some("postmaster@example.org".into()),
         };
         let example = include_str!("../../../../../ops/holdfast.toml");
-        let written = inputs.text(path, Service::Systemd);
+        let written = inputs.text(path, Service::Systemd, false);
         assert_eq!(Config::parse(&written, path), Config::parse(example, path));
     }
 }

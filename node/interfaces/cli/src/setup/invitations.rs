@@ -3,11 +3,10 @@
 use holdfast_admin_proto::{InviteRequest, StatusReply};
 use holdfast_config::Config;
 
-use super::shell_word;
 use crate::client::{self, Client};
 use crate::failure::Failure;
 
-/// The smallest cluster that has a spare.
+/// The smallest cluster that can tolerate a node failure.
 pub(super) const NODES_WANTED: usize = 3;
 
 const TTL_SECONDS: u64 = 3600;
@@ -23,10 +22,6 @@ pub(super) async fn lines(
 ) -> Result<Vec<String>, Failure> {
     let is_free = |name: &String| status.nodes.iter().all(|it| it.smtp_name != *name);
     let mut names = following(&own.smtp.name).filter(is_free);
-    let postmaster = own.smtp.postmaster.as_deref();
-    let postmaster = postmaster.map_or_else(String::new, |it| {
-        format!(" --postmaster {}", shell_word(it))
-    });
     let mut lines = Vec::new();
     for _ in status.nodes.len()..NODES_WANTED {
         let asked = node.invite(InviteRequest {
@@ -34,7 +29,7 @@ pub(super) async fn lines(
         });
         let token = client::answer("no token was created", asked).await?.token;
         let name = names.next().unwrap_or_else(|| ANY_NAME.to_owned());
-        lines.push(format!("holdfast setup {name}{postmaster} --join {token}"));
+        lines.push(format!("holdfast setup {name} --join {token}"));
     }
     Ok(lines)
 }
@@ -46,7 +41,7 @@ pub(super) fn text(lines: &[String]) -> String {
     let lines: String = lines.iter().map(|line| format!("    {line}\n\n")).collect();
     format!(
         "\n\nOn each further machine, install the package, and paste one line:\n\n{lines}\
-         Put in the machine's own MX name, if it has another one. With --region NAME, say where it stands.\n\
+         Correct the host name if yours differs, and add --region NAME to say where the machine is.\n\
          Each line works once, within an hour; this command prints new ones. Keep them secret."
     )
 }

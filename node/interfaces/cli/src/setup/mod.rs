@@ -1,6 +1,6 @@
 //! `holdfast setup`: makes this machine a node, with the steps that an operator would take by hand.
 //!
-//! Each step first looks whether it is done, so the command can be repeated. `file.rs` writes the node's file,
+//! Each step first looks whether it is done, so the command can be repeated. `file.rs` writes the configuration file,
 //! `service.rs` starts the node, and `invitations.rs` makes the lines for the other machines.
 
 mod file;
@@ -56,7 +56,7 @@ pub(crate) async fn run(global: &Global, asked: Setup, output: Output) -> Result
     let Some(mut node) = service.start(&file, output).await? else {
         let start = service::line_to_start(&file);
         let text = format!(
-            "Start the node in another terminal, or with your supervisor:\n\n    {start}\n\nThen type this command again."
+            "Start the node in another terminal, or with your supervisor:\n\n    {start}\n\nThen run this command again."
         );
         let value =
             json!({"file": file.path, "wrote_file": file.is_new, "running": false, "start": start});
@@ -87,6 +87,7 @@ pub(crate) async fn run(global: &Global, asked: Setup, output: Output) -> Result
     );
     output.result("setup/v1", &value, &text)?;
     if !output.is_json() {
+        mention_portal(&mut node, output).await;
         output.remark(&next_step(&mut node, &status, is_first).await?);
     }
     Ok(Exit::Done)
@@ -125,6 +126,18 @@ async fn become_member(
     Ok(format!("Joined the cluster {cluster_id}."))
 }
 
+/// The node is set up, so no error fails the command.
+async fn mention_portal(node: &mut Client, output: Output) {
+    let shared = client::answer("", node.settings_show(Empty {})).await;
+    if let Some(url) = shared.ok().and_then(|it| it.portal_url) {
+        output.remark(&format!(
+            "The cluster's portal is {}. To serve it here too, add this machine's addresses to that name, and run: {}",
+            output::plain(&url),
+            cluster::settings::OPEN_PORTAL
+        ));
+    }
+}
+
 async fn next_step(
     node: &mut Client,
     status: &StatusReply,
@@ -133,7 +146,7 @@ async fn next_step(
     const ADD: &str = "holdfast domain add DOMAIN --primary HOST";
     if let Some((old, new)) = replacement(status) {
         return Ok(format!(
-            "If this machine takes the place of {old}, type next: holdfast node replace {old} --with {new}"
+            "If this machine takes the place of {old}, run next: holdfast node replace {old} --with {new}"
         ));
     }
     let failed = "the domains were not listed";

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use holdfast_config::Config;
 use holdfast_node::permissions::User;
 
 use super::file::NodeFile;
@@ -13,6 +14,12 @@ use crate::output::Output;
 use crate::status;
 
 const UNITS: [&str; 2] = ["holdfast-smtp.socket", "holdfast.service"];
+
+/// Port 80, on which a certificate authority checks the node's name.
+const ACME_UNIT: &str = "holdfast-acme.socket";
+
+pub(super) const PORT_80_IS_TAKEN: &str = "port 80 is in use, so this node cannot answer the checks of Let's Encrypt. Mail is not \
+     affected. For other ways to a certificate, see /usr/share/doc/holdfast/manual/guides/certificates.md";
 
 /// Who starts the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +33,7 @@ impl Service {
     pub(super) fn for_file(path: &Path) -> Self {
         let has_units = path == Path::new(FILE_DEFAULT)
             && Path::new("/run/systemd/system").is_dir()
-            && systemctl("cat").is_ok();
+            && systemctl("cat", &UNITS).is_ok();
         if has_units {
             Self::Systemd
         } else {
@@ -57,7 +64,7 @@ impl Service {
                     file.path.display()
                 );
                 let fix = format!(
-                    "stop the node, and start it again: {}. Then type this command again",
+                    "stop the node, and start it again: {}. Then run this command again",
                     line_to_start(file)
                 );
                 return Err(Failure::new(FAILED, why).exit(Exit::Refused).fix(fix));
@@ -65,21 +72,39 @@ impl Service {
             return Ok(running);
         }
         // `restart` would fail: systemd does not open a socket while its service runs.
-        let verbs: &[&str] = if is_waiting {
-            &["enable", "stop", "start"]
-        } else {
-            &["enable", "start"]
+        let start = || {
+            systemctl("enable", &UNITS)?;
+            if is_waiting {
+                systemctl("stop", &UNITS)?;
+            }
+            if is_waiting || running.is_none() {
+                output.warn(open_port_80(&file.config).err());
+            }
+            systemctl("start", &UNITS)
         };
-        let started = verbs.iter().copied().try_for_each(systemctl);
+        let started = start();
         started.map_err(|why| {
             Failure::new("the node was not started", why).fix(
                 "`holdfast doctor` names usual causes, such as another mail server on port 25, and `journalctl -u \
-                 holdfast` has the node's log. Then type this command again",
+                 holdfast` has the node's log. Then run this command again",
             )
         })?;
         output.remark("The node runs, and starts at each boot (holdfast.service).");
         client::at(&socket).await.map(Some)
     }
+}
+
+/// A web server may have the port. That must not keep the node from starting, so the unit is enabled only if it works.
+fn open_port_80(config: &Config) -> Result<(), String> {
+    // A node with its own certificate needs no ACME, and certbot may need the port.
+    if config.smtp.tls_cert.is_some() {
+        return Ok(());
+    }
+    if systemctl("start", &[ACME_UNIT]).is_err() {
+        systemctl("reset-failed", &[ACME_UNIT])?;
+        return Err(PORT_80_IS_TAKEN.to_owned());
+    }
+    systemctl("enable", &[ACME_UNIT])
 }
 
 /// A node makes its socket anew at each start.
@@ -88,8 +113,8 @@ fn is_newer(file: &Path, socket: &Path) -> bool {
     changed(file) > changed(socket)
 }
 
-fn systemctl(verb: &str) -> Result<(), String> {
-    let ran = Command::new("systemctl").arg(verb).args(UNITS).output();
+fn systemctl(verb: &str, units: &[&str]) -> Result<(), String> {
+    let ran = Command::new("systemctl").arg(verb).args(units).output();
     let ran = ran.map_err(|error| format!("systemctl: {error}"))?;
     if ran.status.success() {
         return Ok(());

@@ -60,13 +60,6 @@ fn a_good_file_passes_the_check_and_a_bad_one_is_named_with_its_line() {
         reported.contains("\nwarning: senders do not come to 10.0.0.1:25"),
         "{reported}"
     );
-    let incomplete = CONFIG.replace("postmaster = \"ops@example.org\"\n", "");
-    std::fs::write(&file, incomplete).expect("written");
-    let reported = text(&holdfast(&["config", "check", path]).stdout);
-    assert!(
-        reported.contains("\nwarning: smtp.postmaster is missing"),
-        "{reported}"
-    );
 
     std::fs::write(&file, CONFIG.replace("region", "regiom")).expect("written");
     let ran = holdfast(&["config", "check", path]);

@@ -69,14 +69,8 @@ pub(super) async fn make(
     let names = names.map_err(Problem::from)?;
     let lifetime = LinkLifetime::from_hours(&portal.cluster, new.hours.unwrap_or(0)).await;
     let lifetime = lifetime.map_err(Problem::from)?;
-    let made = handout::make(
-        &portal.cluster,
-        &portal.url,
-        &person,
-        &domain,
-        &names,
-        lifetime,
-    );
+    let url = portal.url();
+    let made = handout::make(&portal.cluster, &url, &person, &domain, &names, lifetime);
     let made = made.await.map_err(Problem::from)?;
     Ok(Json(Links {
         links: made

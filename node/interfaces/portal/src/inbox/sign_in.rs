@@ -182,7 +182,7 @@ pub(super) async fn go_to_company(
     let typed = String::from_iter(fields.get("address").chars().take(ADDRESS_CHARACTERS_MAX));
     match domain_with_issuer(&portal, &typed)? {
         Some(domain) => forward(&with_parameter(
-            &company::url(&portal.url, &domain),
+            &company::url(&portal.url(), &domain),
             "hint",
             &typed,
         )),
@@ -243,7 +243,7 @@ async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<
     portal.count_use(&format!("link for {}@{domain}", inbox.name))?;
     inbox_links::mail_on_request(
         &portal.cluster,
-        &portal.url,
+        &portal.url(),
         &domain,
         &inbox,
         &account.name,

@@ -58,7 +58,7 @@ pub(super) async fn show(
         lines,
         has_password: !account.password.is_empty(),
         has_totp: account.second_factor.is_some(),
-        portal_url: portal.url.clone(),
+        portal_url: portal.url(),
     })
 }
 

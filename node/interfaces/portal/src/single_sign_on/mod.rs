@@ -72,7 +72,7 @@ pub(crate) fn routes() -> Routes<Arc<Portal>> {
 
 /// Where the domain's people begin to sign in.
 pub(crate) fn inbox_url(portal: &Portal, domain: &Domain) -> String {
-    holdfast_operations::inbox_links::company::url(&portal.url, domain)
+    holdfast_operations::inbox_links::company::url(&portal.url(), domain)
 }
 
 /// Answers a form with a page that goes on to `url`.
@@ -109,7 +109,7 @@ async fn ask_for_domain(
     }
     let name = typed.domain.rsplit('@').next().unwrap_or_default();
     match in_force(&portal, name.trim()) {
-        Ok((domain, _)) => forward(&format!("{}/sso/{domain}/account", portal.url)),
+        Ok((domain, _)) => forward(&format!("{}/sso/{domain}/account", portal.url())),
         Err(Halt::At(_)) => show(&question.with_problem(StatusCode::NOT_FOUND, NO_ISSUER)),
         Err(Halt::Problem(problem)) => Err(problem),
     }
@@ -236,7 +236,7 @@ fn note_failure(portal: &Portal, domain: &Domain, failure: &Failure) {
         tracing::warn!(%domain, "single sign-on has failed: {}", failure.detail());
         spawn(issuer_check::check(
             portal.cluster.clone(),
-            portal.url.clone(),
+            portal.url(),
             domain.clone(),
         ));
     }
@@ -251,7 +251,7 @@ fn in_force(portal: &Portal, name: &str) -> Result<(Domain, Issuer), Halt> {
 }
 
 fn registration(portal: &Portal, domain: &Domain, chosen: &Issuer) -> Registration {
-    issuer::registration(&portal.url, domain, chosen)
+    issuer::registration(&portal.url(), domain, chosen)
 }
 
 fn flow_of<'a>(portal: &'a Portal, headers: &'a HeaderMap) -> Result<Flow<'a>, Problem> {

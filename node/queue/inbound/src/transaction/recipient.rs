@@ -210,7 +210,8 @@ impl Transaction<'_> {
     /// The rejection if the domain verifies recipients, and the primary lacks this one or does not answer.
     async fn verify(&self, address: &Address, domain: &Domain) -> Option<(&'static str, Reply)> {
         // A primary might verify the sender of our callout, which is this node's postmaster.
-        if self.options.postmaster.as_ref() == Some(address) {
+        let postmaster = postmaster::configured(&self.shared.cluster.view(), self.options);
+        if postmaster.is_ok_and(|it| it.as_ref() == Some(address)) {
             return None;
         }
         let listing = {

@@ -231,6 +231,16 @@ macro_rules! with_member_commands { ($($earlier:tt)*) => { with_customer_command
     audit: "backup completed".to_owned();
     apply: |tx| readiness::record_backup(tx);
 
+    /// `None` leaves a value as it is. With `if_unset`, only a value that was never set changes.
+    SetSharedSettings = "set_shared_settings" {
+        postmaster: Option<String>,
+        portal_url: Option<String>,
+        if_unset: bool,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit: shared_settings::describe(postmaster.as_deref(), portal_url.as_deref());
+    apply: |tx| shared_settings::set(tx, postmaster.as_deref(), portal_url.as_deref(), *if_unset);
+
     /// The first entry of a cluster.
     Bootstrap = "bootstrap" encoded by bootstrap {
         cluster_id: [u8; 16],

@@ -50,7 +50,7 @@ use crate::members::acme::AcmeChange;
 use crate::members::alarm::{self, Alarm};
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, kind_name};
 use crate::members::readiness::{self, Remark};
-use crate::members::{access, acme, apply as membership, authority, drill, duty};
+use crate::members::{access, acme, apply as membership, authority, drill, duty, shared_settings};
 use crate::wire::custom;
 use crate::wire::field::Field;
 use crate::{

@@ -169,6 +169,7 @@ fields! {
         Self::UseRecipientList: PARTIAL_LISTS(domain, has_groups);
 
         Self::KeepRefusedMail: ANSWER_LOG(domain, since_ms, until_ms);
+        Self::SetSharedSettings: SHARED_SETTINGS(postmaster, portal_url, if_unset);
     }
 }
 

@@ -274,6 +274,9 @@ pub const WRONG_PRIMARIES: u32 = 10;
 /// The addresses of a removed person are remembered, and a successor's row bars the former private address.
 pub const LEAVERS: u32 = 10;
 
+/// The cluster stores the postmaster and the portal's URL for all nodes.
+pub const SHARED_SETTINGS: u32 = 10;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < WRITERS {

@@ -10,6 +10,7 @@ pub(crate) mod duty;
 pub(crate) mod queries;
 pub mod readiness;
 pub mod restore_cluster;
+pub mod shared_settings;
 
 use holdfast_mail::NodeId;
 use holdfast_proto::ledger as proto;

@@ -90,6 +90,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "ROTATION",
             "READINESS",
             "ALARMS",
+            "SHARED_SETTINGS",
             "ISSUERS",
             "ACME",
             "ACME_ISSUED",

@@ -20,6 +20,7 @@
 //! redeem TOKEN secret WORD as NAME
 //! leave NODE
 //! drain NODE   undrain NODE   raise to LEVEL by NODE,…
+//! share|offer POSTMASTER|none|- URL|none|-
 //! acquire DOMAIN by NODE for TIME
 //! renew by NODE for TIME: DOMAIN EPOCH, …
 //! release DOMAIN by NODE epoch EPOCH

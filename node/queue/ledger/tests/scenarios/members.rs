@@ -3,7 +3,7 @@
 use holdfast_ledger::members::drill::{
     DrillEvent, DrillPlan, DrillReport, DrillSchedule, DrillVerdict,
 };
-use holdfast_ledger::members::{drill, readiness};
+use holdfast_ledger::members::{drill, readiness, shared_settings};
 use holdfast_ledger::{Command, KvRead, Member, Role, level, query};
 use holdfast_mail::{NodeId, Timestamp};
 
@@ -23,6 +23,18 @@ impl Stage {
             ("bootstrap", [name, "as", id]) => bootstrap(member(node(id).0, name), level::NEWEST),
             ("bootstrap", [name, "at", "level", level]) => {
                 bootstrap(member(1, name), level.parse().expect(line))
+            }
+            ("share" | "offer", [postmaster, portal_url]) => {
+                let value = |word: &str| match word {
+                    "-" => None,
+                    "none" => Some(String::new()),
+                    word => Some(word.to_owned()),
+                };
+                Command::SetSharedSettings {
+                    postmaster: value(postmaster),
+                    portal_url: value(portal_url),
+                    if_unset: verb == "offer",
+                }
             }
             ("drain" | "undrain", [id]) => Command::SetDrained {
                 node: node(id),
@@ -145,6 +157,14 @@ impl Stage {
                 let remarks = stored.remarks.into_iter();
                 let remarks = remarks.map(|it| format!("{} of {}", it.subject, it.of));
                 checked.into_iter().chain(backup).chain(remarks).collect()
+            }
+            ["shared_settings"] => {
+                let values = [
+                    ("postmaster", shared_settings::postmaster(kv).unwrap()),
+                    ("portal", shared_settings::portal_url(kv).unwrap()),
+                ];
+                let lines = values.map(|(name, value)| Some(format!("{name} {}", value?)));
+                lines.into_iter().flatten().collect()
             }
             ["drills"] => drill::drills(kv)
                 .unwrap()

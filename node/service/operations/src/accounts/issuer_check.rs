@@ -22,17 +22,14 @@ const CHECKS_AT_ONCE: usize = 32;
 /// For the redirect URI at a leader without a portal. No browser goes there.
 const NO_PORTAL: &str = "https://portal.invalid";
 
-pub fn run(
-    cluster: Cluster,
-    portal_url: Option<String>,
-    stop: CancellationToken,
-) -> BoxFuture<'static, ()> {
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let checking = async {
             let mut ticker = Ticker::for_task("issuers");
             loop {
                 ticker.after(sleep(SEARCH_EVERY)).await;
                 if cluster.is_acting_leader() {
+                    let portal_url = crate::shared_settings::portal_url(&cluster);
                     check_those_due(&cluster, portal_url.as_deref().unwrap_or(NO_PORTAL)).await;
                 }
             }

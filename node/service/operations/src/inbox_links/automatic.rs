@@ -67,20 +67,16 @@ pub async fn decline(cluster: &Cluster, person: &Person, domain: &Domain) -> Res
 }
 
 /// Returns when `stop` is cancelled.
-pub fn run(
-    cluster: Cluster,
-    portal_url: Option<String>,
-    stop: CancellationToken,
-) -> BoxFuture<'static, ()> {
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         tokio::select! {
             () = stop.cancelled() => {}
-            () = keep_mailing(&cluster, portal_url.as_deref()) => {}
+            () = keep_mailing(&cluster) => {}
         }
     })
 }
 
-async fn keep_mailing(cluster: &Cluster, portal_url: Option<&str>) {
+async fn keep_mailing(cluster: &Cluster) {
     let mut ticker = Ticker::for_task("outage mails");
     let mut turns = Turns::default();
     let mut search_at = Instant::now();
@@ -105,7 +101,7 @@ async fn keep_mailing(cluster: &Cluster, portal_url: Option<&str>) {
             && let Some(domain) = turns.take()
         {
             // The next search finds a domain again that has to wait, or whose step has failed.
-            match take_step(cluster, portal_url, &domain).await {
+            match take_step(cluster, &domain).await {
                 Ok(Some(mails)) => turns.put_back(domain, mails),
                 Ok(None) => tokio::task::yield_now().await,
                 Err(error) => {
@@ -124,16 +120,16 @@ fn may_mail(cluster: &Cluster) -> bool {
 /// Returns the number of mails. `None`: the domain has no step now.
 async fn take_step(
     cluster: &Cluster,
-    portal_url: Option<&str>,
     domain: &Domain,
 ) -> Result<Option<usize>, Error> {
     let Some(step) = Step::next(&cluster.view(), domain, cluster.time())? else {
         return Ok(None);
     };
     let person = Person::service(SERVICE, cluster);
+    let portal_url = crate::shared_settings::portal_url(cluster);
     let mailer = Mailer {
         cluster,
-        portal_url: portal_url.unwrap_or(&step.portal_url),
+        portal_url: portal_url.as_deref().unwrap_or(&step.portal_url),
         domain,
         account: &step.account,
         person: &person,

@@ -28,6 +28,7 @@ pub use domains::filter_warning;
 pub use finding::{Finding, Subject, Verdict};
 pub use records::{notices, record_backup};
 pub use remarks::run;
+pub(crate) use setup::this_node;
 pub use setup::{Node, Setup, ThisNode, nodes};
 
 use crate::Error;

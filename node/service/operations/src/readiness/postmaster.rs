@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdfast_context::Cluster;
 use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::members::shared_settings;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Address, Domain};
 use holdfast_smtp::client::RcptStatus;
@@ -21,8 +22,9 @@ use super::{Finding, Node};
 
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(15);
 
-const FIX: &str = "set smtp.postmaster to a mailbox that exists, in a domain that `holdfast domain list` shows; then: \
-                   systemctl reload holdfast";
+const SHARE: &str = "name a mailbox in a protected domain: holdfast cluster settings --postmaster ADDRESS";
+const EDIT: &str = "set smtp.postmaster in the configuration file to a mailbox in a protected domain, or remove that line; then: \
+                    systemctl reload holdfast";
 
 pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -33,7 +35,7 @@ pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
             Ok((address, domain)) => {
                 let entry = mailboxes.entry(address.to_string());
                 let (.., users) = entry.or_insert((address, domain, Vec::new()));
-                users.push(node.member.name.clone());
+                users.push(node);
             }
             Err(finding) => findings.push(finding),
         }
@@ -51,8 +53,8 @@ fn accepted_mailbox(view: &dyn KvRead, node: &Node) -> Result<(Address, Domain),
     let fault = |why: &str| {
         Postmaster.fault(
             name,
-            format!("{name} takes no mail for <postmaster>: {why}"),
-            FIX,
+            format!("{name} does not accept mail for <postmaster>: {why}"),
+            fix_at(node),
         )
     };
     let setup = node.setup.as_ref().map_err(|why| {
@@ -60,11 +62,12 @@ fn accepted_mailbox(view: &dyn KvRead, node: &Node) -> Result<(Address, Domain),
             .not_tried(name, format!("{name} was not asked: {why}"))
             .to_try(BRING_BACK)
     })?;
-    let address = match &setup.postmaster {
+    let shared = shared_settings::postmaster(view).map_err(unreadable)?;
+    let address = match setup.postmaster.as_ref().or(shared.as_ref()) {
         Some(text) => Address::parse(text, false).ok(),
         None => query::postmaster_above(view, &node.member.smtp_name).map_err(unreadable)?,
     };
-    let address = address.ok_or_else(|| fault("smtp.postmaster is not set"))?;
+    let address = address.ok_or_else(|| fault("no mailbox is set for it"))?;
     let elsewhere = || fault(&format!("{address} is in no domain of the cluster"));
     let domain =
         names::stored(view, address.domain().ok_or_else(elsewhere)?).map_err(unreadable)?;
@@ -87,11 +90,18 @@ fn accepted_mailbox(view: &dyn KvRead, node: &Node) -> Result<(Address, Domain),
     Ok((address, domain))
 }
 
+fn fix_at(node: &Node) -> &'static str {
+    match &node.setup {
+        Ok(setup) if setup.postmaster.is_some() => EDIT,
+        _ => SHARE,
+    }
+}
+
 async fn ask_primary(
     cluster: &Cluster,
     address: Address,
     domain: Domain,
-    nodes: Vec<String>,
+    nodes: Vec<&Node>,
 ) -> Vec<Finding> {
     let retry = format!("holdfast domain check {domain}");
     let destination = Destination {
@@ -106,14 +116,15 @@ async fn ask_primary(
             Ok((answer, _)) => (answer.fate, answer.reply),
             Err(why) => (RcptStatus::Deferred, why),
         };
-    let finding = |name: &String| {
+    let finding = |node: &&Node| {
+        let name = &node.member.name;
         let goes = format!("<postmaster> at {name} is {address}");
         match fate {
             RcptStatus::Known => Postmaster.good(name, format!("{goes}, which its server accepts")),
             RcptStatus::Refused => Postmaster.fault(
                 name,
                 format!("{goes}, which its server refuses: {reply}"),
-                FIX,
+                fix_at(node),
             ),
             RcptStatus::Deferred | RcptStatus::Delivered => {
                 let why =
@@ -152,7 +163,7 @@ mod tests {
         );
         for (host, set, expected) in [
             ("mx.ours.example", None, "to postmaster@ours.example"),
-            ("mx.other.example", None, "is not set"),
+            ("mx.other.example", None, "no mailbox is set"),
             (
                 "mx.other.example",
                 Some("ops@ours.example"),

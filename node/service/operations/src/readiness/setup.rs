@@ -1,4 +1,4 @@
-//! The settings that only a node's own file has.
+//! The settings of each node, from its configuration file.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,6 +15,8 @@ use holdfast_smtp::PORT;
 
 pub use holdfast_cluster_proto::Setup;
 
+use crate::shared_settings;
+
 pub(super) const BRING_BACK: &str = "see `holdfast status`, and start or upgrade the node";
 
 #[derive(Clone, Debug)]
@@ -24,6 +26,7 @@ pub struct Node {
     pub setup: Result<Setup, String>,
 }
 
+#[derive(Clone)]
 pub struct ThisNode {
     pub config: Arc<ArcSwap<Config>>,
     /// The file does not show these two, because systemd can pass the listeners too.
@@ -67,8 +70,7 @@ pub async fn nodes(cluster: &Cluster) -> Vec<Node> {
 }
 
 fn own(cluster: &Cluster) -> Result<Setup, String> {
-    let registered = cluster.cache::<Registered>();
-    let this = registered.get().ok_or("it is starting")?;
+    let this = this_node(cluster).ok_or("it is starting")?;
     let config = this.config.load_full();
     // A node that takes mail only on loopback is a sandbox, and the machine's addresses are not its own.
     let listen = &config.smtp.listen;
@@ -77,7 +79,8 @@ fn own(cluster: &Cluster) -> Result<Setup, String> {
     let sources = sources.iter().filter(|_| !is_local);
     Ok(Setup {
         source_addresses: sources.map(ToString::to_string).collect(),
-        portal_url: config.portal_url(this.portal_port),
+        portal_url: shared_settings::portal_url(cluster),
+        own_portal_url: config.portal_url(None, None),
         answers_acme: this.answers_acme,
         has_certificate_files: config.smtp.tls_cert.is_some(),
         relay: config.courier.relay_via.clone(),
@@ -86,9 +89,13 @@ fn own(cluster: &Cluster) -> Result<Setup, String> {
     })
 }
 
+/// `None`: the node is starting.
+pub(crate) fn this_node(cluster: &Cluster) -> Option<ThisNode> {
+    cluster.cache::<Registered>().get().cloned()
+}
+
 pub(super) fn config(cluster: &Cluster) -> Option<Arc<Config>> {
-    let registered = cluster.cache::<Registered>();
-    registered.get().map(|this| this.config.load_full())
+    this_node(cluster).map(|this| this.config.load_full())
 }
 
 pub(super) fn has_zone(cluster: &Cluster) -> bool {

@@ -248,7 +248,7 @@ pub(super) async fn link(
     Ok(Json(SignInLink {
         url: format!(
             "{}/enter?code={}",
-            portal.url,
+            portal.url(),
             portal.session_key()?.link(&account, now)
         ),
         expires_at: now.plus(LINK_TIME).into(),

@@ -101,7 +101,7 @@ impl Action<'_> {
             "ask-end" => return self.ask(&END_LINKS).await,
             "automatic" => {
                 let (minutes, tells) = (fields.number("after")?, fields.get("back") == "yes");
-                let url = &self.portal.url;
+                let url = &self.portal.url();
                 inbox_links::choose_automatic(cluster, url, &person, &domain, minutes, tells)
                     .await?;
                 return Ok(redirect(&domain, "?done=automatic"));
@@ -170,11 +170,11 @@ impl Action<'_> {
             return self.ask_before_adding(&strangers);
         }
         let person = self.who.person();
-        let (cluster, url) = (&self.portal.cluster, &self.portal.url);
+        let (cluster, url) = (&self.portal.cluster, &self.portal.url());
         let links = handout::make(cluster, url, &person, self.domain, &names, lifetime).await?;
         match handout {
             Handout::Sheet => {
-                let sign_in_url = inbox_links::sign_in_url(&self.portal.url);
+                let sign_in_url = inbox_links::sign_in_url(&self.portal.url());
                 sheet::page(self.frame(), sign_in_url, links, lifetime)
             }
             Handout::File => Ok(sheet::file(self.domain, &links, lifetime)),
@@ -202,7 +202,7 @@ impl Action<'_> {
 
     /// If links are left out, the page says which and why, and proposes to hand them out.
     async fn mail(&self, whom: Whom) -> Result<Response, Problem> {
-        let (cluster, url) = (&self.portal.cluster, &self.portal.url);
+        let (cluster, url) = (&self.portal.cluster, &self.portal.url());
         let (person, lifetime) = (self.who.person(), self.lifetime().await?);
         let Mailed { sent, left_out } =
             inbox_links::mail(cluster, url, &person, self.domain, whom, lifetime).await?;

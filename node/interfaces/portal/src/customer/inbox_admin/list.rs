@@ -142,7 +142,7 @@ impl Page {
             may_read: who.session.account.may_read,
             level: portal.cluster.level(),
             verdict,
-            company_url: issuer.map(|_| company::url(&portal.url, domain)),
+            company_url: issuer.map(|_| company::url(&portal.url(), domain)),
             fill,
             ..Self::default()
         };

@@ -57,7 +57,7 @@ pub(crate) async fn change(
             let new = act.invite(name, fields.get("read") == "yes").await?;
             let link = format!(
                 "{}/join?domain={}&code={}",
-                portal.url,
+                portal.url(),
                 domain.own_name(),
                 new.code
             );

@@ -139,7 +139,7 @@ impl Resets {
             branding.sender("Backup mail service"),
             self.cluster.time().rfc5322(),
         );
-        let body = branding.body(subject, &letter.paragraphs(account, &self.portal_url));
+        let body = branding.body(subject, &letter.paragraphs(account, &self.portal_url()));
         Ok([header.into_bytes(), body].concat().into())
     }
 

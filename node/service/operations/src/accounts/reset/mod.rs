@@ -34,7 +34,6 @@ const CONNECTIONS_MAX: usize = 64;
 /// A portal has one, unless the provider has turned resets off.
 pub struct Resets {
     cluster: Cluster,
-    portal_url: String,
     relay: Option<Arc<Relay>>,
     stop: CancellationToken,
     requests: Mutex<RateLimit<Network>>,
@@ -67,19 +66,21 @@ impl NewPassword {
 impl Resets {
     pub fn new(
         cluster: Cluster,
-        portal_url: String,
         relay: Option<Arc<Relay>>,
         stop: CancellationToken,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster,
-            portal_url,
             relay,
             stop,
             requests: Mutex::default(),
             link_connections: Semaphore::new(CONNECTIONS_MAX),
             other_connections: Semaphore::new(CONNECTIONS_MAX),
         })
+    }
+
+    fn portal_url(&self) -> String {
+        crate::shared_settings::portal_url(&self.cluster).unwrap_or_default()
     }
 
     /// Mails a code to a new address. The caller has checked the password and the second factor.
@@ -191,7 +192,7 @@ impl Resets {
             hash: hash(&link),
         };
         audit::commit(&self.cluster, command, audit::deadline()).await?;
-        let url = format!("{}/reset?link={link}", self.portal_url);
+        let url = format!("{}/reset?link={link}", self.portal_url());
         self.post(&account, &address, Letter::Link(url));
         Ok(())
     }

@@ -123,10 +123,10 @@ pub(super) async fn portals(
         && query::domains_with_issuer(&cluster.view(), 1).is_ok_and(|it| !it.is_empty())
     {
         let found = format!(
-            "the nodes have different portal URLs ({}), and single sign-on works only at the one that an issuer knows",
+            "the nodes have different portal URLs ({}), and single sign-on works only at the one that the identity provider knows",
             Vec::from_iter(urls.iter().copied()).join(", ")
         );
-        let fix = "set the same portal.url on all nodes, and restart them".to_owned();
+        let fix = "remove portal.url from the configuration files, restart those nodes, and run: holdfast cluster settings --portal-url URL";
         findings.push(Subject::Portal.fault("single sign-on", found, fix));
     }
     for node in nodes {
@@ -142,8 +142,8 @@ pub(super) async fn portals(
             }
             (Ok(setup), Some(url)) if setup.portal_url.is_none() => {
                 let found = format!("the notices of {name} have no link to the portal");
-                let fix = format!("on {name}, set portal.url = \"{url}\", and restart the node");
-                findings.push(Subject::Portal.fault(name, found, fix));
+                let fix = format!("holdfast cluster settings --portal-url {url}");
+                findings.push(Subject::Portal.warning(name, found, fix));
             }
             _ => {}
         }

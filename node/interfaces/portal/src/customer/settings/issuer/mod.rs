@@ -197,9 +197,9 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
             .map(IssuerView::from),
         obstacle: obstacle.map(advice),
         needs_inboxes: obstacle == Some(Refusal::ReadingOff),
-        redirect_uri: issuer::redirect_uri(&portal.url, domain),
+        redirect_uri: issuer::redirect_uri(&portal.url(), domain),
         inbox_url: single_sign_on::inbox_url(portal, domain),
-        portal_url: portal.url.clone(),
+        portal_url: portal.url(),
         has_totp: account.second_factor.is_some(),
     })
 }
