@@ -88,7 +88,7 @@ pub(super) async fn set_schedule(
         }) if is_removed => Err(Error::not_found(format!(
             "there is no schedule {name}; nothing was changed"
         ))
-        .operator_fix("see which there are: holdfast drill schedule list")),
+        .operator_fix("list the schedules: holdfast drill schedule list")),
         outcome => outcome.map(drop),
     }
 }
@@ -149,8 +149,8 @@ fn check_schedule(name: &str, every_ms: u64) -> Result<(), Error> {
     }
     if u128::from(every_ms) < SCHEDULE_EVERY_MIN.as_millis() {
         let why = format!(
-            "from one drill of a schedule to the next there are {} minutes at least: what a failure did to delivery \
-             must be over first",
+            "scheduled drills must be at least {} minutes apart, so that delivery \
+             can recover in between",
             SCHEDULE_EVERY_MIN.as_secs() / 60
         );
         let fix = "--every 1h, or more";
@@ -179,7 +179,7 @@ mod tests {
         let hour = 3_600_000;
         check_schedule("weekly_eu-1.0", hour).unwrap();
         let why = crate::text_for_operators(&check_schedule("weekly", hour - 1).unwrap_err());
-        assert!(why.contains("60 minutes at least"), "{why}");
+        assert!(why.contains("at least 60 minutes apart"), "{why}");
         assert!(why.contains("\nfix: --every 1h"), "{why}");
         for name in ["", "every week", "wöchentlich", &"x".repeat(65)] {
             let why = check_schedule(name, hour).unwrap_err().why;

@@ -154,8 +154,8 @@ pub(crate) async fn at(socket: &Path) -> Result<Client, Failure> {
         let failure = not_reached(socket.display(), &error);
         return Err(match error.kind() {
             io::ErrorKind::NotFound => failure.fix(
-                "start the node: systemctl start holdfast; or name its socket with --socket, or its file with \
-                 --config. On a new machine: holdfast setup MX-NAME",
+                "start the node: systemctl start holdfast; or name its socket with --socket, or its configuration file \
+                 with --config. On a new machine: holdfast setup MX-NAME",
             ),
             io::ErrorKind::PermissionDenied => {
                 failure.fix(
@@ -287,9 +287,9 @@ pub(crate) fn read_config(file: &Path) -> Result<Config, Failure> {
 /// What to do if a configuration file cannot be opened.
 pub(crate) fn fix_for_unreadable(file: &Path) -> Option<&'static str> {
     match std::fs::File::open(file).err()?.kind() {
-        io::ErrorKind::NotFound => {
-            Some("name the node's file with --config; on a new machine: holdfast setup MX-NAME")
-        }
+        io::ErrorKind::NotFound => Some(
+            "name the configuration file with --config; on a new machine: holdfast setup MX-NAME",
+        ),
         io::ErrorKind::PermissionDenied => Some("run this as root, or as the node's user"),
         _ => None,
     }

@@ -142,7 +142,7 @@ impl Failure {
         let mut failure = if detail.stands_alone {
             Self::new(status.message(), "")
         } else if status.code() == Code::Unimplemented && detail.fix.is_none() {
-            let why = "the node runs an older version, which does not know this";
+            let why = "the node runs an older version, which does not support this";
             Self::new(what, why).fix("upgrade the node, or ask another one")
         } else {
             let why = non_empty(&detail.why).unwrap_or("the node gave no reason");

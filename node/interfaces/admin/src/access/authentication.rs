@@ -155,7 +155,7 @@ impl Authentication {
         extensions: &Extensions,
         rpc: &str,
     ) -> Result<(Person, Role), Status> {
-        let no_certificate = || Status::unauthenticated("the certificate of an operator is needed");
+        let no_certificate = || Status::unauthenticated("an operator's certificate is required");
         let info = extensions.get::<ConnectInfo>().ok_or_else(no_certificate)?;
         let certificate = info.certificate.as_deref().ok_or_else(no_certificate)?;
         let (name, of) = authority::named_person(certificate).ok_or_else(no_certificate)?;
@@ -193,7 +193,7 @@ impl Authentication {
             )));
         }
         if granted.expires_at <= holdfast_cluster::now() {
-            return Err(refused(format!("the access of {name} has ended")));
+            return Err(refused(format!("the access of {name} has expired")));
         }
         let role = granted.role;
         let needed = roles::needed(rpc).ok_or_else(|| {

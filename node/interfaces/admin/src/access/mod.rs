@@ -36,7 +36,7 @@ pub(super) async fn grant(
         seconds => Duration::from_secs(seconds),
     };
     if valid > VALIDITY_MAX {
-        return Err(Error::wrong("an identity is good for a year at most"));
+        return Err(Error::wrong("an identity is valid for a year at most"));
     }
     let view = cluster.view();
     let known = query::cluster(&view)?;

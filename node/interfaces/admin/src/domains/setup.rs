@@ -75,7 +75,7 @@ pub(crate) async fn guide(
     let product = product.ok_or_else(|| {
         let words = Product::ALL.map(Product::word).join(", ");
         match request.product.as_str() {
-            "" => Error::wrong("the name of the primary does not tell which product it runs")
+            "" => Error::wrong("the name of the primary does not reveal which product it runs")
                 .operator_fix(format!("name the product: --for, and one of {words}")),
             word => Error::wrong(format!(
                 "there are no steps for {word:?}; the products are {words}"
@@ -88,7 +88,7 @@ pub(crate) async fn guide(
             "no address of a node is known ({})",
             published.gaps().join("; ")
         );
-        let fix = "give the nodes' names their addresses in the DNS, and then try again";
+        let fix = "add A or AAAA records for the nodes' names, and then try again";
         return Err(Error::conflict(why).operator_fix(fix));
     }
     let guide = setup::guide(product, &record.name.own_name(), &published);

@@ -63,7 +63,7 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
         Ok(Err(why)) => (Vec::new(), why),
         Err(_) => (
             Vec::new(),
-            "its body is on its way here from another node".into(),
+            "its content is on its way here from another node".into(),
         ),
     };
     let checked = envelope.authentication.as_ref();

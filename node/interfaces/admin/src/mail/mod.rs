@@ -107,7 +107,7 @@ fn known_ids(
         } else if is_finished {
             let why = format!("message {id} is finished");
             let fix = format!(
-                "`holdfast mail show {id}` tells its fate, and `holdfast mail redeliver {id}` queues it again"
+                "`holdfast mail show {id}` shows its outcome, and `holdfast mail redeliver {id}` queues it again"
             );
             Err(Error::not_found(why).operator_fix(fix))
         } else {
@@ -119,7 +119,7 @@ fn known_ids(
 
 pub(super) fn unknown_message(id: MessageId) -> Error {
     let why = format!("no message {id} is queued, refused, on hold, deleted or listed as finished");
-    let fix = format!("`holdfast mail trace {id}` tells what became of it");
+    let fix = format!("`holdfast mail trace {id}` shows what happened to it");
     Error::not_found(why).operator_fix(fix)
 }
 

@@ -48,7 +48,7 @@ impl Missing {
             ),
             Self::Member { dir, node } => format!(
                 "mount the disk of {}, and restart the node: systemctl restart holdfast. Only if that disk is lost for \
-                 good, type on a member: holdfast cluster leave {node}, and holdfast cluster invite; then here: holdfast \
+                 good, run on a member: holdfast cluster leave {node}, and holdfast cluster invite; then here: holdfast \
                  cluster join TOKEN",
                 dir.display()
             ),

@@ -85,19 +85,23 @@ fn stage_to_wire(stage: &Stage, dead: &str, new: &str, missing_most: u64) -> wir
     let mut progress = wire::Progress::default();
     progress.step = match stage {
         Stage::OneRegion(region) => region_majority_warning(region),
-        Stage::NoLeader => "no node leads just now; it goes on as soon as one does".into(),
-        Stage::NoAnswer(why) => format!("{new} does not answer ({why}); it goes on when it does"),
+        Stage::NoLeader => {
+            "there is no leader right now; the replacement continues as soon as there is one".into()
+        }
+        Stage::NoAnswer(why) => {
+            format!("{new} does not answer ({why}); the replacement continues when it does")
+        }
         Stage::CatchesUp { have, all } => {
             progress.done_units = *have.min(all);
             progress.all_units = *all;
             progress.unit = "entries".into();
-            format!("{new} catches up")
+            format!("{new} is catching up")
         }
         Stage::Fetches { missing } => {
             progress.done_units = missing_most - missing;
             progress.all_units = missing_most;
-            progress.unit = "bodies".into();
-            format!("{new} fetches bodies")
+            progress.unit = "messages".into();
+            format!("{new} is fetching stored messages")
         }
         Stage::Swapped => format!("{new} votes, {dead} does not"),
         Stage::Revoked => format!("{dead}'s certificate is refused from now on"),
@@ -117,7 +121,7 @@ fn dry_run_text(plan: &Plan, dead: &str, new: &str) -> String {
         format!("{new} votes already; {dead} would be removed")
     } else {
         format!(
-            "{new} lacks {} entries and {} bodies; with them it would vote in the place of {dead}",
+            "{new} lacks {} entries and {} messages; with them it would vote in the place of {dead}",
             plan.entries_behind, plan.bodies_missing
         )
     };
@@ -138,12 +142,17 @@ mod tests {
         };
         assert_eq!(
             progress(Stage::Fetches { missing: 5 }),
-            ("n4 fetches bodies".into(), 7, 12, "bodies".into())
+            (
+                "n4 is fetching stored messages".into(),
+                7,
+                12,
+                "messages".into()
+            )
         );
         // The new node may be ahead of the node that answers.
         assert_eq!(
             progress(Stage::CatchesUp { have: 9, all: 8 }),
-            ("n4 catches up".into(), 8, 8, "entries".into())
+            ("n4 is catching up".into(), 8, 8, "entries".into())
         );
         assert_eq!(progress(Stage::Swapped).0, "n4 votes, n1 does not");
     }
@@ -165,7 +174,7 @@ mod tests {
         plan.one_region = Some("eu".into());
         let text = dry_run_text(&plan, "n1", "n4");
         assert!(
-            text.starts_with("n4 lacks 0 entries and 3 bodies;"),
+            text.starts_with("n4 lacks 0 entries and 3 messages;"),
             "{text}"
         );
         assert!(

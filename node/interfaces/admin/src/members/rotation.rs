@@ -60,7 +60,7 @@ pub(crate) async fn rotate(
             };
             return end(format!(
                 "dry run: nothing was changed. Every node would first trust a new authority, then get a certificate \
-                 of it; the old one stays trusted until --finish. {waits}"
+                 from it; the old one stays trusted until --finish. {waits}"
             ));
         }
         (Some(_), false) => {}
@@ -101,20 +101,20 @@ async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, E
             Err(error) => Err(error.into()),
             Ok(None) if reports_sent == 0 => {
                 // This node has not applied the command yet.
-                Ok(progress::step("the nodes are told".to_owned(), false))
+                Ok(progress::step("the nodes are being informed".to_owned(), false))
             }
             Ok(None) => Ok(progress::step(
                 "the rotation was finished meanwhile".to_owned(),
                 true,
             )),
             Ok(Some(rotation)) if rotation.not_using.is_empty() => Ok(progress::step(
-                "every node has a certificate of the new authority. End it with: holdfast cluster rotate-ca --finish"
+                "every node has a certificate from the new authority. End it with: holdfast cluster rotate-ca --finish"
                     .to_owned(),
                 true,
             )),
             Ok(Some(rotation)) => {
                 let (text, behind) = if rotation.not_trusting.is_empty() {
-                    ("nodes with a certificate of the new authority", &rotation.not_using)
+                    ("nodes with a certificate from the new authority", &rotation.not_using)
                 } else {
                     ("nodes that trust both authorities", &rotation.not_trusting)
                 };

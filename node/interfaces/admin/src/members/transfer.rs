@@ -52,7 +52,7 @@ async fn hand_over(
     let successor_name = name_of(&cluster.members(), successor);
     let from_name = from.map(|leader| name_of(&cluster.members(), leader));
     let step = match from_name {
-        None => format!("no node leads; {successor_name} is asked to"),
+        None => format!("there is no leader; {successor_name} is asked to take over"),
         Some(_) if dry_run && from == Some(successor) => format!("{successor_name} leads already"),
         Some(leader) if dry_run => {
             format!("{leader} leads, and would hand over to {successor_name}")

@@ -51,7 +51,7 @@ fn common_level(members: &[(String, Result<u32, String>)], before: u32) -> Resul
         .iter()
         .filter_map(|(name, level)| match level {
             Ok(level) if *level >= newest => None,
-            Ok(level) => Some(format!("{name} knows level {level} only")),
+            Ok(level) => Some(format!("{name} supports only level {level}")),
             Err(why) => Some(format!("{name} does not answer ({why})")),
         })
         .collect();
@@ -59,7 +59,7 @@ fn common_level(members: &[(String, Result<u32, String>)], before: u32) -> Resul
         return Ok(newest);
     }
     let why = format!(
-        "not every node knows feature level {newest}: {}. The cluster stays at level {before}, which is safe for as \
+        "not every node supports feature level {newest}: {}. The cluster stays at level {before}, which is safe for as \
          long as it takes",
         behind.join(", ")
     );
@@ -86,7 +86,7 @@ mod tests {
             .unwrap_err()
             .text();
         assert!(
-            why.contains("n2 knows level 2 only, n3 does not answer (no route)"),
+            why.contains("n2 supports only level 2 only, n3 does not answer (no route)"),
             "{why}"
         );
         assert!(why.contains("stays at level 2"), "{why}");

@@ -21,12 +21,12 @@ use crate::output::{self, Output};
 
 const GRANT: &str = r#"Examples:
   holdfast access grant ann --role operator --out ann.pem
-  holdfast --node fra1.holdfast.example:8443 --identity ann.pem status   # what ann types"#;
+  holdfast --node fra1.holdfast.example:8443 --identity ann.pem status   # what ann runs"#;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Access {
-    /// Let a person use nodes from another machine (by admin.listen), and write an identity file for them. If
-    /// the name has access already, the new file replaces the old one
+    /// Let a person use nodes from another machine (through admin.listen), and write an identity file for them. If the
+    /// name has access already, the new file replaces the old one
     #[command(after_help = GRANT)]
     Grant {
         /// Lower-case letters, digits and hyphens
@@ -44,11 +44,11 @@ pub(crate) enum Access {
     },
     /// Show who has access
     List,
-    /// End a person's access, at once and on every node
+    /// Revoke a person's access, immediately and on every node
     Revoke {
         /// Name in `access list`
         name: String,
-        /// Only say what would happen
+        /// Only show what would happen
         #[arg(long)]
         dry_run: bool,
     },
@@ -81,7 +81,7 @@ pub(crate) async fn run(global: &Global, command: Access, output: Output) -> Res
             let text = if dry_run {
                 format!("{name} would lose access. Nothing was changed.")
             } else {
-                format!("The access of {name} has ended.")
+                format!("The access of {name} is revoked.")
             };
             output.result("access-revoke/v1", &value, &text)?;
         }
@@ -157,7 +157,7 @@ async fn grant(
         eprintln!("The earlier file of {name} does not work any more.");
     }
     eprintln!(
-        "Handle the file like a password. {name} types: holdfast --node HOST:PORT --identity {} status",
+        "Handle the file like a password. {name} runs: holdfast --node HOST:PORT --identity {} status",
         out.display()
     );
     Ok(())

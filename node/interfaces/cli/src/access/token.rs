@@ -18,7 +18,7 @@ pub(crate) enum Token {
     /// Create a token, and print it once
     #[command(after_help = ADD)]
     Add {
-        /// Lower-case letters, digits and hyphens; the audit has this name
+        /// Lower-case letters, digits and hyphens; the audit log shows this name
         name: String,
         #[arg(
             long = "scope",
@@ -28,7 +28,7 @@ pub(crate) enum Token {
             required = true
         )]
         scopes: Vec<String>,
-        /// It is valid only from these networks [default: from all]
+        /// Accept the token only from these networks [default: from all]
         #[arg(long = "network", value_name = "NETWORK", value_delimiter = ',')]
         networks: Vec<String>,
         /// How long the token is valid [default: until it is removed]

@@ -36,17 +36,18 @@ use crate::setup::Setup;
 use crate::status::Status;
 
 const EXIT_CODES: &str = "\
-Exit codes: 0 success; 1 error; 2 wrong usage; 3 the answer names a problem; 4 no node was reached, or none \
+Exit codes: 0 success; 1 error; 2 wrong usage; 3 the output reports a problem; 4 no node was reached, or none \
 answered in time (the error says whether a change is still possible); 5 refused by a safety check; 6 not found; 7 (only `serve`) the node was removed from its cluster; \
 70 (only `serve`) the node stopped to protect its data, and its log says why.";
 
 const FIRST_STEPS: &str = "\
-To see what Holdfast does: `holdfast dev --tour`. To begin: `holdfast setup MX-NAME`. `holdfast COMMAND -h` has the usual options, and `--help` all.
+To see what Holdfast does: `holdfast dev --tour`. To begin: `holdfast setup MX-NAME`. `holdfast COMMAND -h` shows \
+the common options, and `--help` shows all.
 
 If something is wrong: `holdfast status` shows the state of the cluster, `holdfast events` lists the problems and \
 their runbooks in /usr/share/doc/holdfast/runbooks, and `holdfast doctor` checks a machine or the cluster.";
 
-/// A backup MX that loses nothing: several nodes keep the mail while a primary is down.
+/// A backup MX (secondary MX) that loses nothing: a Raft cluster queues mail while a primary is down.
 #[derive(Debug, Parser)]
 #[command(name = "holdfast", version, after_help = FIRST_STEPS, after_long_help = format!("{FIRST_STEPS}\n\n{EXIT_CODES}"), max_term_width = 100)]
 pub(crate) struct Cli {
@@ -58,11 +59,11 @@ pub(crate) struct Cli {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Global {
-    /// Admin socket of the node to ask [default: that of --config, then $HOLDFAST_SOCKET, then
+    /// Admin socket of the node to connect to [default: that of --config, then $HOLDFAST_SOCKET, then
     /// /run/holdfast/admin.sock]
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Ask a node on another machine, by its admin.listen [default: $HOLDFAST_NODE]
+    /// Connect to a node on another machine, at its admin.listen address [default: $HOLDFAST_NODE]
     #[arg(
         id = "remote_node",
         long = "node",
@@ -80,7 +81,7 @@ pub(crate) struct Global {
         value_name = "FILE"
     )]
     pub(crate) identity: Option<PathBuf>,
-    /// Configuration file of the node to run or to ask [default: /etc/holdfast/holdfast.toml]
+    /// Configuration file of the node to run or to connect to [default: /etc/holdfast/holdfast.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// If what the command adds or creates exists already, change nothing and succeed
@@ -111,8 +112,7 @@ impl Global {
     /// names another node, the usual file would be the wrong one, and the process ends as clap does.
     pub(crate) fn config_file(&self) -> &Path {
         if self.config.is_none() && names_a_node(self) {
-            let why =
-                "this command works on a node's own machine, and needs its file: --config FILE";
+            let why = "this command works on a node's own machine, and needs its configuration file: --config FILE";
             Cli::command()
                 .error(ErrorKind::MissingRequiredArgument, why)
                 .exit();
@@ -131,9 +131,9 @@ impl Global {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make this machine a node: write its file, start it, and create or join a cluster
+    /// Make this machine a node: write its configuration file, start it, and create or join a cluster
     ///
-    /// It overwrites no file and no data. After a failure, type it again.
+    /// It overwrites no file and no data. After a failure, run it again.
     Setup(Setup),
     /// Run a node in this terminal, until SIGTERM
     Serve(Serve),
@@ -146,13 +146,13 @@ pub(crate) enum Command {
     Doctor(Doctor),
     /// Show the state of the cluster and its mail
     Status(Status),
-    /// Show the cluster on a screen that updates itself
+    /// Show a live view of the cluster
     ///
-    /// It has health, nodes, rates, and domains with mail. q quits, space pauses, arrows and PgUp/PgDn scroll.
+    /// It shows health, nodes, rates, and domains with mail. q quits, space pauses, arrows and PgUp/PgDn scroll.
     Top,
     /// List the current problems of nodes, primaries, mail and quotas
     ///
-    /// Exit 3 if there is one. With --follow, also changes from now on.
+    /// Exit 3 if there is one. With --follow, it also prints changes as they happen.
     Events(Events),
     /// Create a cluster, and change its members
     #[command(subcommand)]
@@ -163,27 +163,27 @@ pub(crate) enum Command {
     /// Protect domains, and manage their settings, recipients and primaries
     #[command(subcommand, after_help = crate::domain::UNDO)]
     Domain(Domain),
-    /// List mail, follow a message, and deliver, hold, delete or bounce mail
+    /// List mail, trace a message, and deliver, hold, delete or bounce mail
     #[command(subcommand, after_help = crate::messages::UNDO)]
     Mail(Mail),
-    /// Have mailboxes and webhooks told of outages, and of mail at risk
+    /// Notify mailboxes and webhooks of outages, and of mail at risk
     Notify(Notify),
     /// Manage customers' accounts for the portal, and their tokens
     #[command(subcommand)]
     Account(Account),
     /// Show or set the name, logo, colour and contact that customers see
     ///
-    /// What is not named stays, and an empty text removes it.
+    /// Omitted settings are unchanged, and an empty value removes one.
     Brand(Brand),
     /// Manage plans: what customers pay for, and what their domains get
     #[command(subcommand)]
     Plan(Plan),
-    /// Show what domains used in a month, and what is to be paid for it
+    /// Show each domain's usage in a month, and the amount to bill
     Usage(Usage),
     /// Save, check and restore backups of the whole cluster
     #[command(subcommand)]
     Snapshot(Snapshot),
-    /// Rehearse failures with test messages, and measure their effect
+    /// Test failover: simulate failures, and measure their effect with test messages
     #[command(subcommand)]
     Drill(Drill),
     /// Let operators and billing systems use nodes from other machines

@@ -22,9 +22,9 @@ const NEW_KEY: &str = r#"Example:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Acme {
-    /// Order the certificate by ACME (RFC 8555), now, before it expires, and after each change of the nodes'
-    /// names. Each name must lead to a node with `acme.listen` on port 80. After an order has failed, the same
-    /// command orders again at once
+    /// Order the certificate by ACME (RFC 8555), now, before it expires, and after each change of the nodes' names.
+    /// Each name must resolve to a node with `acme.listen` on port 80. After an order has failed, the same command
+    /// orders again at once
     #[command(after_help = USE)]
     Use {
         /// The authority's directory, an https:// URL. The default is Let's Encrypt
@@ -40,26 +40,26 @@ pub(crate) enum Acme {
         /// that this machine trusts]
         #[arg(long, value_name = "FILE")]
         ca_file: Option<PathBuf>,
-        /// Only say whether it is possible
+        /// Only check whether it is possible
         #[arg(long)]
         dry_run: bool,
     },
     /// Show the certificate, its TLSA records, the next order, and why the last one failed
     Show,
-    /// Replace the certificate's private key at a later time, and print the TLSA records to publish until then.
-    /// Without this, a renewed certificate keeps its key
+    /// Schedule a new private key for the certificate, and print the TLSA records to publish until then. Without this,
+    /// a renewed certificate keeps its key
     #[command(after_help = NEW_KEY)]
     NewKey {
         /// When the new key is used, at least 1d: as long as resolvers keep the old TLSA records
         #[arg(long, value_name = "TIME", value_parser = duration_ms, default_value = "7d")]
         after: u64,
-        /// Only say what would happen
+        /// Only show what would happen
         #[arg(long)]
         dry_run: bool,
     },
     /// Stop ordering, and delete the account and the certificate with its key
     Stop {
-        /// Only say what would happen
+        /// Only show what would happen
         #[arg(long)]
         dry_run: bool,
     },
@@ -92,14 +92,15 @@ pub(crate) async fn run(
                 let done = json!({"directory": directory, "dry_run": dry_run});
                 output.json("cluster-acme-use/v1", &done)?;
             } else if dry_run {
-                output.line("The certificate would be ordered there. That server was not tried. Nothing was changed.")?;
+                output.line("The certificate would be ordered there. That server was not tested. Nothing was \
+                    changed.")?;
             } else {
                 output.line(format!(
                     "The cluster orders a certificate for the names of all nodes at {directory}."
                 ))?;
                 eprintln!(
-                    "Each name must lead to a node that answers on port 80: by acme.listen, or by holdfast-acme.socket. \
-                     To see the progress: holdfast cluster acme show"
+                    "Each name must resolve to a node that answers on port 80: by acme.listen, or by \
+                     holdfast-acme.socket. To see the progress: holdfast cluster acme show"
                 );
             }
         }
@@ -158,12 +159,12 @@ async fn new_key(
     }
     if dry_run {
         return output.line(format!(
-            "The certificate would have another key from {use_at} on. Nothing was changed."
+            "The certificate would use a new key from {use_at}. Nothing was changed."
         ));
     }
     output.lines(&next.tlsa)?;
     eprintln!(
-        "The certificate has another key from {use_at} on. If you publish TLSA records, add these now, and keep the old \
+        "The certificate uses a new key from {use_at}. If you publish TLSA records, add these now, and keep the old \
          ones until then."
     );
     Ok(())

@@ -59,7 +59,7 @@ pub(crate) enum Cluster {
         #[arg(required = true)]
         token: Vec<String>,
     },
-    /// Remove a node for good; its id is never used again
+    /// Remove a node permanently; its id is never reused
     #[command(after_help = LEAVE)]
     Leave(Leave),
     /// Show the nodes, and how many of them can fail
@@ -74,12 +74,12 @@ pub(crate) enum Cluster {
     Dns,
     /// Replace the cluster's certificate authority while the cluster runs
     ///
-    /// If you interrupt the command, the change goes on, and the same command shows its progress.
+    /// If you interrupt the command, the change continues, and the same command shows its progress.
     RotateCa {
         /// Remove the old authority, after every node has moved to the new one
         #[arg(long)]
         finish: bool,
-        /// Only say what would happen
+        /// Only show what would happen
         #[arg(long)]
         dry_run: bool,
     },
@@ -92,22 +92,22 @@ pub(crate) enum Cluster {
     TransferLeader {
         /// Name or id [default: the node with the newest log]
         node: Option<String>,
-        /// Only say what would happen
+        /// Only show what would happen
         #[arg(long)]
         dry_run: bool,
     },
-    /// Create a new cluster from a stopped node, after a quorum is lost for good
+    /// Create a new cluster from a stopped node, after quorum is permanently lost
     #[command(subcommand)]
     Recover(Recover),
-    /// Say that all nodes are back after a restore or a recovery
+    /// Confirm that all nodes are back after a restore or a recovery
     ///
-    /// Customers are then told about their zones again.
+    /// Customers are then notified of DNS problems again.
     NodesBack,
-    /// Start to use what a new version brings, after every node runs it
+    /// Enable the features of a new version, once every node runs it
     ///
     /// Older versions cannot run in the cluster after that.
     FinalizeUpgrade {
-        /// Only say whether it is possible
+        /// Only check whether it is possible
         #[arg(long)]
         dry_run: bool,
     },
@@ -117,7 +117,7 @@ pub(crate) enum Cluster {
 pub(crate) struct Leave {
     /// Name or id
     node: String,
-    /// Only say what would happen
+    /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation
@@ -203,7 +203,7 @@ async fn init(client: &mut Client, output: Output) -> Result<(), Failure> {
         made.cluster_id, made.node_id
     );
     output.result("cluster-init/v1", &value, &text)?;
-    output.remark("One node has no spare. Add two nodes in other regions: holdfast cluster invite");
+    output.remark("A single node has no fault tolerance. Add two nodes in other regions: holdfast cluster invite");
     Ok(())
 }
 
@@ -218,7 +218,7 @@ async fn invite(client: &mut Client, ttl: Duration, output: Output) -> Result<()
     }
     output.line(&made.token)?;
     eprintln!(
-        "On the new machine, type: holdfast setup MX-NAME --join TOKEN\nIf its node runs already: holdfast cluster join \
+        "On the new machine, run: holdfast setup MX-NAME --join TOKEN\nIf its node runs already: holdfast cluster join \
          TOKEN\nThe token works once, until {}. Keep it secret.",
         expires_at.unwrap_or_default()
     );
@@ -232,7 +232,7 @@ async fn invite(client: &mut Client, ttl: Duration, output: Output) -> Result<()
 pub(crate) async fn redeem(client: &mut Client, token: String) -> Result<u64, Failure> {
     let begun = client.join(JoinRequest { token }).await;
     let joined = follow("this node did not join", begun, on_stderr).await;
-    let perhaps = "this node may have joined, and does not take mail yet";
+    let perhaps = "this node may have joined, and does not accept mail yet";
     Ok(joined
         .map_err(|failure| failure.or_perhaps(perhaps))?
         .node_id)
@@ -311,7 +311,7 @@ fn leave_question(status: &StatusReply, node: &str, trial: &Progress) -> String 
     let of_older_node = || released::admin::consequence(&trial.step);
     let without = output::plain(trial.consequence.as_deref().unwrap_or_else(of_older_node));
     format!(
-        "{named} leaves the cluster for good. To join again, it needs an empty data directory and a new token. \
+        "{named} leaves the cluster permanently. To join again, it needs an empty data directory and a new token. \
          {without}."
     )
 }
@@ -425,8 +425,8 @@ mod tests {
         };
         assert_eq!(
             leave_question(&status, "1", &trial),
-            "fra1 (id 1, region eu, the node that answers this command) leaves the cluster for good. To join again, it \
-             needs an empty data directory and a new token. Without this node, the cluster can lose 1 node."
+            "fra1 (id 1, region eu, the node that answers this command) leaves the cluster permanently. To join again, \
+             it needs an empty data directory and a new token. Without this node, the cluster can lose 1 node."
         );
     }
 }

@@ -23,7 +23,7 @@ const START: &str = r#"Examples, as root, with the node stopped:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Recover {
-    /// Show how far the log of a stopped node goes, and how much mail it has
+    /// Show the last log entry of a stopped node, and how much mail it has
     #[command(after_help = INSPECT)]
     Inspect,
     /// Create a new cluster from the data of a stopped node, with this node as the only member. The old data
@@ -33,10 +33,10 @@ pub(crate) enum Recover {
         /// A backup from another surviving node, written by `snapshot save --stopped`; can be repeated
         #[arg(long, value_name = "BACKUP")]
         with: Vec<PathBuf>,
-        /// Only say what would be kept
+        /// Only show what would be kept
         #[arg(long)]
         dry_run: bool,
-        /// Deliver the mail at once; mail that the lost nodes delivered arrives twice
+        /// Deliver the mail at once; mail that the lost nodes delivered is delivered twice
         #[arg(long)]
         deliver: bool,
     },
@@ -145,7 +145,7 @@ async fn replace_data(
             let why = format!("{} exists; nothing was changed", path.display());
             return Err(Failure::new(failed, why)
                 .exit(Exit::Refused)
-                .fix("an earlier recovery left it there: see what it has, and move it away"));
+                .fix("an earlier recovery left it there: inspect it, and move it away"));
         }
     }
     let stopped = data.read(failed)?;
@@ -265,7 +265,7 @@ fn show_notifications(merged: &Merged, output: Output) -> Result<(), Failure> {
     if merged.sorted.notifications > 0 {
         output.line(format!(
             "When the node starts, it sends {} about failed or late mail, perhaps a second time.",
-            output::count(merged.sorted.notifications, "notification")
+            output::count(merged.sorted.notifications, "DSN")
         ))?;
     }
     Ok(())
@@ -292,7 +292,7 @@ fn show_merged(merged: &Merged, missing: &str, output: Output) -> Result<(), Fai
     if merged.taken.in_doubt > 0 {
         output.line(format!(
             "In doubt, and on hold: {} from the other copies, so old that the cluster may have delivered them. If a disk was \
-             set back, it may never have had them. To deliver them: holdfast mail release --reply older-copy --yes",
+             rolled back, it may never have had them. To deliver them: holdfast mail release --reply older-copy --yes",
 output::count(merged.taken.in_doubt, "message")))?;
     }
     for domain in &merged.domains_taken {
@@ -311,7 +311,7 @@ output::count(merged.taken.in_doubt, "message")))?;
             .map(|recipient| recipient.address.to_string())
             .collect();
         output.line(output::plain(&format!(
-            "Lost: the content of {} from {} to {}. Tell the sender.",
+            "Lost: the content of {} from {} to {}. Notify the sender.",
             envelope.id,
             envelope.reverse_path,
             to.join(", ")

@@ -40,7 +40,7 @@ const NOT_RESTORED: &str = "nothing was restored";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
-    /// Write a backup of all domains, accounts, keys and mail to a file. Guard the file as you guard the mail
+    /// Write a backup of all domains, accounts, keys and mail to a file. Protect the file as you would the mail itself
     #[command(after_help = SAVE)]
     Save {
         /// The file to write, which must not exist yet; - for standard output
@@ -49,7 +49,7 @@ pub(crate) enum Snapshot {
         #[arg(long)]
         stopped: bool,
     },
-    /// Check a backup, and show what it has (exit 3 if it is damaged)
+    /// Check a backup, and show its contents (exit 3 if it is damaged)
     Inspect {
         /// The backup; - for standard input
         file: PathBuf,
@@ -63,10 +63,10 @@ pub(crate) enum Snapshot {
         /// A backup of another node of the same cluster, for data that the first one lacks
         #[arg(long, value_name = "FILE")]
         with: Vec<PathBuf>,
-        /// Deliver the mail at once; mail that was delivered after the backup arrives twice
+        /// Deliver the mail at once; mail that was delivered after the backup is delivered twice
         #[arg(long)]
         deliver: bool,
-        /// Only try the backup: the new cluster opens all data, but never accepts mail, and sends and fetches nothing
+        /// Only test the backup: the new cluster opens all data, but never accepts mail, and sends and fetches nothing
         #[arg(long, conflicts_with = "deliver")]
         rehearsal: bool,
     },
@@ -304,7 +304,7 @@ fn show(file: &Path, contents: &Contents, output: Output) -> Result<(), Failure>
         output::plain(&head.node),
         output::rfc3339(head.at_ms / 1000 * 1000).unwrap_or_default(),
         contents.rows,
-        output::count(contents.bodies.len() as u64, "message body"),
+        output::count(contents.bodies.len() as u64, "stored message"),
         output::bytes(contents.bytes)
     );
     output.result("snapshot/v1", &as_json(file, contents), &text)

@@ -33,7 +33,8 @@ pub(crate) enum Account {
         /// A domain that the account manages; can be repeated
         #[arg(long = "domain", value_name = "DOMAIN", value_delimiter = ',')]
         domains: Vec<String>,
-        /// Make an operator's account for the console, with a second factor. viewer: read only; operator: also drills and buttons
+        /// Create an operator's account for the console, with a second factor. viewer: read only; operator: also drills
+        /// and actions
         #[arg(long, value_name = "ROLE", value_parser = ["viewer", "operator"], conflicts_with = "domains")]
         console: Option<String>,
         /// Read the password from this file instead
@@ -50,10 +51,11 @@ pub(crate) enum Account {
         /// Turn off the second factor, for a customer who lost the device
         #[arg(long)]
         without_second_factor: bool,
-        /// Whether the account can read mail, make links to inboxes, and fetch or receive mail [unless set: yes]
+        /// Whether the account can read mail, create sign-in links for inboxes, and fetch or receive mail [unless set:
+        /// yes]
         #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
         may_read: Option<bool>,
-        /// Whether an operator of the console has its buttons: deliver, check, pause, hold, drain, unlock
+        /// Whether a console operator can use its actions: deliver, check, pause, hold, drain, unlock
         #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
         may_act: Option<bool>,
         /// Recipients that the account can send to in an hour; 0 for the default, 1000
@@ -67,7 +69,7 @@ pub(crate) enum Account {
     Password {
         /// Name in `account list`
         name: String,
-        /// Read the password from this file [default: make one up and print it]
+        /// Read the password from this file [default: generate one and print it]
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
     },
@@ -92,7 +94,7 @@ pub(crate) enum Account {
     },
     /// List all accounts, with their domains and last sign-ins
     List,
-    /// Manage an account's tokens, with which programs use the HTTP API, send and fetch mail
+    /// Manage an account's tokens, which programs use for the HTTP API, and to send and fetch mail
     #[command(subcommand)]
     Token(Token),
 }
@@ -242,9 +244,9 @@ pub(crate) async fn run(
         }
         Account::Remove { name, yes } => {
             let follows = format!(
-                "{name} cannot sign in any more, and its tokens stop working. Its links to inboxes end, and so does single sign-on if it \
-                 has set that up. Private addresses that it has entered get no links until they are kept. The account \
-                 cannot be restored."
+                "{name} cannot sign in any more, and its tokens stop working. The sign-in links that it created are \
+                 revoked, and single sign-on is turned off if it set that up. Private addresses that it has entered \
+                 get no sign-in links until they are confirmed. The account cannot be restored."
             );
             if must_ask(yes) && !confirmed(&follows)? {
                 output.line("Nothing was changed.")?;

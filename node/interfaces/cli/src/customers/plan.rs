@@ -27,25 +27,25 @@ pub(crate) enum Plan {
     Add {
         /// Letters, digits and ._-
         name: String,
-        /// What a month costs: "5.00 EUR", …
+        /// The monthly price: "5.00 EUR", …
         #[arg(long, value_name = "MONEY", value_parser = money::parse)]
         price: Money,
         #[command(flatten)]
         offer: Offer,
     },
-    /// Change what a plan offers, at once for all domains that are on it. What is not named stays as it
-    /// is, and running orders pay the new price for the current month
+    /// Change what a plan offers, at once for all domains that are on it. Omitted settings are unchanged, and active
+    /// orders pay the new price for the current month
     Set {
         /// The plan
         name: String,
-        /// What a month costs: "5.00 EUR", …
+        /// The monthly price: "5.00 EUR", …
         #[arg(long, value_name = "MONEY", value_parser = money::parse)]
         price: Option<Money>,
         #[command(flatten)]
         offer: Offer,
         #[arg(long, help = EXPIRE_NOW)]
         expire_now: bool,
-        /// Only say what would change
+        /// Only show what would change
         #[arg(long)]
         dry_run: bool,
     },
@@ -66,8 +66,7 @@ pub(crate) enum Plan {
 const ADD: &str = r#"Example:
   holdfast plan add basic --price "5.00 EUR" --quota 1GB --step 1GB --step-price "2.00 EUR""#;
 
-/// What a plan gives its domains; what is not named stays as it is, or is as for a domain on no
-/// plan.
+/// What a plan gives its domains; omitted settings are unchanged, or have the default of a domain without a plan.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Offer {
     #[command(flatten)]
@@ -75,13 +74,13 @@ pub(crate) struct Offer {
     /// What one step of extra quota adds: 1GB, …; `none`: there are no steps [unless set: none]
     #[arg(long, value_name = "BYTES", value_parser = settings::parse_size)]
     step: Option<u64>,
-    /// What a month of one step costs: "2.00 EUR", …
+    /// The monthly price of one step: "2.00 EUR", …
     #[arg(long, value_name = "MONEY", value_parser = money::parse)]
     step_price: Option<Money>,
-    /// How many of our hosts `domain dns` tells to put into the domain's MX records [unless set: 3]
+    /// How many of our hosts `domain dns` lists for the domain's MX records [unless set: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10))]
     hosts: Option<u32>,
-    /// Whether its customers can turn on reading and answering mail in the portal [unless set: yes]
+    /// Whether its customers can turn on webmail (reading and answering mail in the portal) [unless set: yes]
     #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
     reading: Option<bool>,
 }

@@ -263,7 +263,7 @@ impl Scene<'_> {
     async fn pause(&mut self, what: &str) -> Result<(), Failure> {
         for (name, how) in self.sandbox.newly_dead() {
             self.story
-                .print(format!("{name} has ended by itself ({how})"))?;
+                .print(format!("{name} exited unexpectedly ({how})"))?;
         }
         if Instant::now() > self.deadline {
             return Err(Failure::new(

@@ -45,10 +45,10 @@ pub(crate) struct Dev {
 
 #[derive(Args, Debug)]
 pub(crate) struct DevOptions {
-    /// Folder for the nodes' files. If it has a sandbox already, this sandbox starts again
+    /// Folder for the nodes' files. An existing sandbox there is restarted
     #[arg(long, required_unless_present = "tour")]
     pub(crate) dir: Option<PathBuf>,
-    /// Show the product: a customer whose server is down, its mail, and links that sign in to an inbox, the portal and the
+    /// Show the product: a customer whose server is down, its mail, and sign-in links for an inbox, the portal and the
     /// console. Nothing leaves this machine. Without --dir, the files are removed at the end
     #[arg(long, conflicts_with_all = ["domain", "primary", "dns", "relay", "level"])]
     pub(crate) tour: bool,
@@ -79,7 +79,7 @@ pub(crate) struct DevOptions {
 pub(crate) enum InSandbox {
     /// Move the clock of a sandbox
     Clock(clock::Clock),
-    /// Bring the customer's server of a tour back, or stop it again
+    /// Start or stop the customer's server in a tour
     Primary(tour::Switch),
 }
 

@@ -354,7 +354,7 @@ impl Sandbox {
         match ended {
             None => Ok(()),
             Some(how) => Err(Failure::new(
-                format!("{node} ended while it started ({how})"),
+                format!("{node} exited during startup ({how})"),
                 self.log_tail(node),
             )),
         }

@@ -17,7 +17,7 @@ use crate::output;
 const GET_ONE: &str = "set smtp.tls_cert and smtp.tls_key, or order one for the cluster (holdfast cluster acme use). \
                        Senders that check certificates keep their mail until then";
 
-const SEE_ORDER: &str = "see how far the next order is: holdfast cluster acme show";
+const SEE_ORDER: &str = "check the progress of the next order: holdfast cluster acme show";
 
 /// `member`: the node, if it answers and belongs to a cluster.
 pub(super) async fn all(config: &Config, member: Option<&mut Client>, now: Duration) -> Vec<Check> {

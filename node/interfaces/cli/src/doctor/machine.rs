@@ -90,7 +90,8 @@ pub(super) fn clock() -> Check {
 
 /// `chrony` is a line of CSV, whose last value is `Normal` if the clock is synchronized.
 fn judge_clock(kernel: Option<&str>, chrony: Option<&str>) -> Check {
-    let fix = "install chrony (apt-get install chrony), or type: systemctl enable --now systemd-timesyncd";
+    let fix =
+        "install chrony (apt-get install chrony), or run: systemctl enable --now systemd-timesyncd";
     let by_chrony = chrony.map(|line| line.rsplit(',').next() == Some("Normal"));
     match (kernel, by_chrony) {
         (Some("yes"), _) => Check::ok("clock", "synchronized by NTP (timedatectl)"),
@@ -117,7 +118,7 @@ fn judge_congestion_control(allowed: &str) -> Check {
     Check::warn(
         "tcp",
         "the kernel does not offer BBR: between distant nodes, large messages are slower, and much slower if packets are lost",
-        "type `modprobe tcp_bbr`, and restart the node; if you have set net.ipv4.tcp_allowed_congestion_control, add bbr to it",
+        "run `modprobe tcp_bbr`, and restart the node; if you have set net.ipv4.tcp_allowed_congestion_control, add bbr to it",
     )
 }
 
@@ -194,7 +195,7 @@ fn judge_space(free: u64, total: u64, least: u64) -> Check {
     if free < least {
         return Check::fault(
             "disk",
-            format!("{found}, less than limits.disk_free_min_bytes: the node takes no mail"),
+            format!("{found}, less than limits.disk_free_min_bytes: the node accepts no mail"),
             "free some space, or enlarge the disk",
         );
     }

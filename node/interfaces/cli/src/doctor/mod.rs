@@ -35,11 +35,12 @@ const EXAMPLES: &str = r#"Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Doctor {
-    /// Try the whole cluster instead, and list what is left to do: links, spare nodes, port 25, DNS, certificate, portal, postmaster,
-    /// notices, domains, quotas, backup and drill. It sends no mail (exit 3 on a fault, or if something could not be tried)
+    /// Check the whole cluster instead, and list what is left to do: network links, fault tolerance, port 25, DNS,
+    /// certificate, portal, postmaster, notices, domains, quotas, backup and drill. It sends no mail (exit 3 on a
+    /// fault, or if something could not be tested)
     #[arg(long)]
     cluster: bool,
-    /// The mail server at which each node tries its outgoing port 25 [default: customers' primaries]
+    /// The mail server against which each node tests outbound port 25 [default: customers' primaries]
     #[arg(long, value_name = "HOST[:PORT]", requires = "cluster")]
     server: Option<String>,
 }

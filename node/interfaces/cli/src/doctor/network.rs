@@ -77,7 +77,7 @@ fn judge_port(of: &str, at: SocketAddr, bound: io::Result<()>, owner: PortOwner)
         (Ok(()), PortOwner::Node) => Check::fault(
             "port",
             format!("{of}: the node runs, but does not listen on {at}"),
-            "the file has changed since the node started: restart the node",
+            "the configuration file has changed since the node started: restart the node",
         ),
         (Ok(()), _) => Check::ok("port", format!("{of}: {at} is free")),
         (Err(io::ErrorKind::AddrInUse), PortOwner::Node) => {
@@ -201,14 +201,16 @@ fn judge_address(
             format!(
                 "here {host} has a loopback address, so it is not known whether the other nodes find it"
             ),
-            format!("on another machine, check that {host} leads to this one: getent hosts {host}"),
+            format!(
+                "on another machine, check that {host} resolves to this one: getent hosts {host}"
+            ),
         ),
         Ok(_) if is_cut_off => Check::warn(
             "dns",
             format!(
                 "this node has no quorum, so the other nodes may not know that it is at {address}"
             ),
-            "if the cluster.address of several nodes has changed at once, let the old names lead to the new \
+            "if the cluster.address of several nodes has changed at once, point the old names at the new \
              machines, in the DNS or in /etc/hosts",
         ),
         Ok(_) => Check::ok(

@@ -37,7 +37,7 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
         Some(Ok(status)) if status.cluster_id.is_empty() => vec![Check::warn(
             "node",
             format!("the node runs; {}", status.health),
-            "if the node was a member before, mount its disk, and restart the node. If the machine was rebuilt, type on \
+            "if the node was a member before, mount its disk, and restart the node. If the machine was rebuilt, run on \
              a member: holdfast cluster leave NAME, and holdfast cluster invite; then here: holdfast cluster join TOKEN. \
              Only for the very first node of a cluster: holdfast cluster init",
         )],

@@ -23,7 +23,7 @@ use crate::output::{self, Output};
 pub(crate) struct NewDomain {
     /// The domain
     pub(crate) name: String,
-    /// Where its mail is delivered; `mx`: to the hosts that its MX records name before ours
+    /// Where its mail is delivered; `mx`: to the hosts that its MX records list before ours
     #[arg(long, value_name = "HOST[:PORT]")]
     pub(crate) primary: String,
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub(crate) struct NewDomain {
     /// For a host below another domain: its queued mail gets a shorter --lifetime now
     #[arg(long)]
     pub(crate) expire_now: bool,
-    /// Only say whether it would be done
+    /// Only check whether it is possible
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -42,7 +42,7 @@ pub(crate) struct NewDomain {
 pub(crate) struct DomainChange {
     /// The domain
     pub(crate) name: String,
-    /// Where its mail is delivered; `mx`: to the hosts that its MX records name before ours
+    /// Where its mail is delivered; `mx`: to the hosts that its MX records list before ours
     #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "to")]
     pub(crate) primary: Option<String>,
     #[command(flatten)]
@@ -51,30 +51,31 @@ pub(crate) struct DomainChange {
     pub(crate) subscription: Subscription,
     #[arg(long, help = EXPIRE_NOW)]
     pub(crate) expire_now: bool,
-    /// Only say whether it would be done
+    /// Only check whether it is possible
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Turn off the customer's single sign-on, and end its sessions. Only the customer can turn it on again
     #[arg(long, conflicts_with_all = ["dry_run", "expire_now"])]
     pub(crate) remove_issuer: bool,
-    /// Let links go again to the private addresses that a removed account has entered. One could be that account's own
+    /// Send sign-in links again to the private addresses that a removed account entered. One of them could be that
+    /// account's own
     #[arg(long, conflicts_with_all = ["dry_run", "expire_now", "remove_issuer"])]
     pub(crate) keep_private_addresses: bool,
     #[command(flatten, next_help_heading = "The route to the primary")]
     pub(crate) route: Route,
 }
 
-/// What a domain has of plans; what is not named stays as it is.
+/// A domain's plan; omitted settings are unchanged.
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Subscription {
     /// The domain's plan, or `none`. The domain's own settings override those of the plan
     #[arg(long, value_name = "NAME")]
     pub(crate) plan: Option<String>,
-    /// Steps of extra quota, beside what the plan includes
+    /// Steps of extra quota, on top of what the plan includes
     #[arg(long, value_name = "N")]
     pub(crate) extra_steps: Option<u32>,
-    /// Forget the domain's own --quota, --quota-messages, --lifetime, --keep-finished, --when-full, --probe, --ping and --send-recipients,
-    /// and all else that its plan sets, so that the plan's are in force
+    /// Forget the domain's own --quota, --quota-messages, --lifetime, --keep-finished, --when-full, --probe, --ping and
+    /// --send-recipients, and all else that its plan sets, so that the plan's values apply
     #[arg(long, conflicts_with_all = flags::of_plans())]
     pub(crate) follow_plan: bool,
 }
@@ -132,7 +133,7 @@ pub(super) async fn modify(
     }
     if asked.names_nothing() && !asked.expire_now {
         let failed = format!("{} was not changed", asked.name);
-        return Err(Failure::new(failed, "nothing is named that should change")
+        return Err(Failure::new(failed, "no change was specified")
             .exit(Exit::Usage)
             .fix("see `holdfast domain set --help`"));
     }
@@ -152,11 +153,12 @@ async fn change_inboxes(
         } else {
             "--keep-private-addresses"
         };
-        return Err(
-            Failure::new(failed, format!("{flag} goes with no other change"))
-                .exit(Exit::Usage)
-                .fix("use two commands"),
-        );
+        return Err(Failure::new(
+            failed,
+            format!("{flag} cannot be combined with another change"),
+        )
+        .exit(Exit::Usage)
+        .fix("use two commands"));
     }
     let (domain, text) = if asked.remove_issuer {
         let domain = client::answer(&failed, client.domain_remove_issuer(by_name(name))).await?;
@@ -168,7 +170,7 @@ async fn change_inboxes(
         let kept = client.domain_keep_private_addresses(by_name(name));
         (
             client::answer(&failed, kept).await?,
-            format!("The private addresses of {name} are kept, and get links again."),
+            format!("The private addresses of {name} are kept, and get sign-in links again."),
         )
     };
     output.result("domain/v1", &super::as_json(&domain), &text)

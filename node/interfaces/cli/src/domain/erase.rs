@@ -8,15 +8,15 @@ use crate::failure::{Exit, Failure};
 use crate::output::confirm::{confirmed, is_at_a_terminal};
 use crate::output::{self, Output};
 
-/// Remove all data of a customer from every node, for good
+/// Remove all data of a customer from every node, permanently
 ///
-/// That is its mail, addresses, accounts and history. Queued mail is not delivered, and its senders are not told. The
-/// usage for bills stays.
+/// That is its mail, addresses, accounts and history. Queued mail is not delivered, and its senders are not notified.
+/// The usage for bills stays.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Erase {
     /// The domain; it may have been removed before
     pub(crate) name: String,
-    /// Only say what would be erased, and how far an earlier erasure is
+    /// Only show what would be erased, and the progress of an earlier erasure
     #[arg(long)]
     dry_run: bool,
     /// Do not ask
@@ -52,7 +52,7 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
         output.line(format!("Erasing {name}: {}.", amounts(&reply)))?;
         output.line(progress(&reply))?;
         output.line(format!(
-            "To see how far it is: holdfast domain erase {name} --dry-run"
+            "To see the progress: holdfast domain erase {name} --dry-run"
         ))?;
     } else if reply.began_at_ms == 0 {
         output.line(format!("{} Nothing was changed.", effects(&name, &reply)))?;
@@ -72,7 +72,7 @@ fn effects(name: &str, reply: &DomainEraseReply) -> String {
         );
     }
     let consequence = if reply.is_protected {
-        "Queued mail is not delivered, and its senders are not told. Every node rejects new mail (550), so take \
+        "Queued mail is not delivered, and its senders are not notified. Every node rejects new mail (550), so take \
              this cluster's hosts out of the MX records first."
     } else {
         "It is not a domain of this cluster now."
@@ -102,7 +102,8 @@ fn progress(reply: &DomainEraseReply) -> String {
     let left = reply.nodes.iter().filter(|node| !node.is_wiped);
     let left: Vec<&str> = left.map(|node| &node.name[..]).collect();
     if reply.began_at_ms == 0 && reply.is_order {
-        "The order is gone. The name's former owner is not erased: for that, type the command again.".to_owned()
+        "The order is gone. The name's former owner is not erased: for that, run the command again."
+            .to_owned()
     } else if reply.began_at_ms == 0 {
         "The cluster had no mail and no history of it.".to_owned()
     } else if reply.ended_at_ms == 0 {

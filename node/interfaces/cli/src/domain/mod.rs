@@ -53,12 +53,12 @@ pub(crate) enum Domain {
     Add(NewDomain),
     /// Change a domain's primary, settings or route
     ///
-    /// What is not named stays as it is.
+    /// Omitted settings are unchanged.
     #[command(after_help = SET)]
     Set(DomainChange),
-    /// Add and change many domains, as a file says
+    /// Add and change many domains from a file
     ///
-    /// Run again, it changes nothing.
+    /// Running it again changes nothing.
     #[command(after_help = APPLY)]
     Apply(Apply),
     /// Print domains as a file for `domain apply`
@@ -66,7 +66,7 @@ pub(crate) enum Domain {
     Export(Export),
     /// Print the domains of a Postfix backup MX as a file for `domain apply`
     ///
-    /// With their primaries and recipients. It changes nothing (exit 3 if a setting cannot be followed).
+    /// It includes their primaries and recipients, and changes nothing (exit 3 if a setting cannot be converted).
     #[command(after_help = FROM_POSTFIX)]
     FromPostfix(FromPostfix),
     /// List the domains and their states
@@ -79,34 +79,34 @@ pub(crate) enum Domain {
         #[arg(long, value_name = "NAME")]
         plan: Option<String>,
     },
-    /// List when a domain's primary was down, and what became of the mail
+    /// List when a domain's primary was down, and what happened to the mail
     Outages {
         /// The domain
         name: String,
     },
-    /// Show what becomes of a domain's mail now, and why
+    /// Show how a domain's mail is handled now, and why
     Show {
         /// The domain
         name: String,
     },
-    /// List a domain's recipients, one a line; or change the list
+    /// List a domain's recipients, one per line; or change the list
     #[command(after_help = RECIPIENTS)]
     Recipients(Recipients),
-    /// Have a domain's recipients fetched from a URL or a directory
+    /// Fetch a domain's recipients from a URL or a directory
     ///
-    /// That happens on a schedule. Without a URL, show the source (exit 3 if the list is not up to date).
+    /// They are fetched on a schedule. Without a URL, show the source (exit 3 if the list is not up to date).
     Source(source::Source),
-    /// Show, check, make or delete a domain's DKIM keys
+    /// Set up DKIM signing: show, check, create or delete a domain's keys
     ///
-    /// It shows their DNS records, and checks whether the domain's replies will pass DMARC (exit 3 if not, or
-    /// if that is not known).
+    /// It shows their DNS records, and checks whether the domain's replies will pass DMARC (exit 3 if not, or if that
+    /// is not known).
     Signing(signing::Signing),
-    /// List or forget what the primary said about recipients
+    /// List or clear the primary's cached answers about recipients
     #[command(alias = "verdicts")]
     VerifyCache(VerifyCache),
-    /// Show or change how mail goes to a domain's primary
+    /// Show or change how mail is delivered to a domain's primary
     ///
-    /// By MX, by LMTP, under which TLS, with which login. `domain set` has the same options.
+    /// The route covers MX lookup, SMTP or LMTP, TLS and login. `domain set` has the same options.
     #[command(after_help = ROUTE)]
     Route {
         /// The domain
@@ -114,7 +114,7 @@ pub(crate) enum Domain {
         #[command(flatten)]
         route: Route,
     },
-    /// Say which clients may ask for delivery with ETRN, finger or ATRN
+    /// Set which clients may request delivery with ETRN, finger or ATRN
     ///
     /// `anybody`, `nobody`, or those in some networks. In any case the mail goes to the primary.
     #[command(alias = "askers", after_help = PICKUP_ACL)]
@@ -125,7 +125,7 @@ pub(crate) enum Domain {
         #[arg(required = true)]
         who: Vec<String>,
     },
-    /// Print the lines to add to a domain's zone, as BIND reads them
+    /// Print the lines to add to a domain's zone, in BIND format
     Dns {
         /// The domain
         name: String,
@@ -134,9 +134,9 @@ pub(crate) enum Domain {
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10))]
         hosts: Option<u32>,
     },
-    /// Print the steps at a domain's own server, or send it a test message
+    /// Print the setup steps for a domain's own server, or send it a test message
     ///
-    /// After these steps, the server takes mail from the nodes without delay and knows who sent it.
+    /// After these steps, the server accepts mail from the nodes without delay and knows who sent it.
     #[command(after_help = SETUP)]
     Setup(Setup),
     /// Check a domain's DNS and its primary from every node
@@ -153,24 +153,25 @@ pub(crate) enum Domain {
         /// The domain
         name: String,
     },
-    /// Look now whether an ordered domain has its proof in the DNS
+    /// Check now for the DNS record that proves ownership of an ordered domain
     Prove {
         /// The domain
         name: String,
-        /// Do not ask the DNS: you know that the domain is this customer's
+        /// Skip the DNS check: you know that the domain is this customer's
         #[arg(long)]
         trust: bool,
     },
-    /// Stop accepting mail: defer all new mail, also what the domain sends
+    /// Stop accepting mail: defer all new mail, including what the domain sends
     ///
-    /// Queued mail is still delivered, and does not expire. `domain resume` ends that.
+    /// Queued mail is still delivered, and does not expire. `domain resume` ends the suspension.
     Suspend {
         /// The domain
         name: String,
     },
-    /// End a customer: the bill ends, and the domain is removed after a day
+    /// Cancel a customer: billing stops, and the domain is removed after a day
     ///
-    /// New mail is deferred. Mail that is not delivered within that day expires. While it is kept, `domain resume` brings the domain back.
+    /// New mail is deferred. Mail that is not delivered within that day expires. While it is kept, `domain resume`
+    /// brings the domain back.
     Cancel {
         /// The domain
         name: String,
@@ -178,9 +179,9 @@ pub(crate) enum Domain {
         #[arg(long)]
         yes: bool,
     },
-    /// End a suspension, or take a cancellation back
+    /// End a suspension, or undo a cancellation
     ///
-    /// The lifetime of queued mail begins again.
+    /// The queue lifetime of its mail starts again.
     Resume {
         /// The domain
         name: String,
@@ -189,19 +190,19 @@ pub(crate) enum Domain {
     ///
     /// No mail expires meanwhile.
     Pause(pause::Pause),
-    /// Cancel the change of the primary that a customer has asked for
+    /// Cancel a change of primary that a customer has requested
     CancelServerChange {
         /// The domain
         name: String,
     },
-    /// Remove a domain that has no open mail
+    /// Remove a domain that has no mail in the queue
     ///
-    /// Its finished mail goes too. For open mail, see `mail requeue`, `mail bounce` and `mail discard`.
+    /// Its finished mail is removed too. To empty the queue, see `mail requeue`, `mail bounce` and `mail discard`.
     #[command(alias = "delete")]
     Remove {
         /// The domain
         name: String,
-        /// Only say whether it would be done
+        /// Only check whether it is possible
         #[arg(long)]
         dry_run: bool,
         /// Do not ask
@@ -226,7 +227,7 @@ const SET: &str = r#"Examples:
   holdfast domain set example.org --lifetime 30d
   holdfast domain set example.org --primary 192.0.2.25:25 --dry-run
   holdfast domain set example.org --tls verified --login backup --secret-file secret
-  holdfast domain set example.org --expire-now   # end the day of grace after a shorter --lifetime"#;
+  holdfast domain set example.org --expire-now   # end the grace period after a shorter --lifetime"#;
 
 const LIST: &str = r#"Examples:
   holdfast domain list --state unprotected
@@ -235,7 +236,7 @@ const LIST: &str = r#"Examples:
 const APPLY: &str = r#"Examples:
   holdfast domain apply domains.toml --dry-run   # see what would change
   holdfast domain apply domains.csv --json
-  holdfast domain apply /etc/secondarymx --primary mx   # one domain a line
+  holdfast domain apply /etc/secondarymx --primary mx   # one domain per line
   holdfast domain apply --feed - --primary mail.example.org   # from a mail server: see the manual's sync.md
 
 A file in TOML. The manual's page domain-files.md has all keys, and the form as a table (CSV):

@@ -14,10 +14,10 @@ use crate::output::Output;
 pub(crate) struct Pause {
     /// The domain
     pub(super) name: String,
-    /// The pause ends by itself after this time from now: 1m to 7d. Give it again to prolong the pause
+    /// End the pause automatically after this time: 1m to 7d. Repeat the command to extend the pause
     #[arg(long = "for", value_name = "TIME", value_parser = duration_ms, required_unless_present = "end")]
     for_ms: Option<u64>,
-    /// End the pause now. The lifetime of queued mail and the probation begin again
+    /// End the pause now. The queue lifetime and the probation start again
     #[arg(long, conflicts_with = "for_ms")]
     end: bool,
 }

@@ -93,14 +93,14 @@ pub(super) async fn cancel(
         + "Mail that is not delivered within a day expires, and then the domain is removed.";
     if must_ask(yes)
         && !confirmed(&format!(
-            "{name} takes no more mail, and is no longer billed. {follows}"
+            "{name} accepts no more mail, and is no longer billed. {follows}"
         ))?
     {
         return output.line("Nothing was changed.");
     }
     client::answer(&failed, client.domain_cancel(asked)).await?;
     let text =
-        format!("{name} is cancelled. {follows} To take that back: holdfast domain resume {name}");
+        format!("{name} is cancelled. {follows} To undo that: holdfast domain resume {name}");
     output.result(
         "domain-cancel/v1",
         &json!({"name": name, "held_messages": messages}),

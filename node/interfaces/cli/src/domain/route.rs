@@ -40,20 +40,20 @@ pub(crate) struct Route {
     /// Accept any key
     #[arg(long, conflicts_with = "pin")]
     pub(crate) no_pin: bool,
-    /// What becomes of mail for subdomains, such as user@pc.example.org: `direct` queues it, and delivers it to
-    /// that host; `refuse` rejects it
+    /// How to handle mail for subdomains, such as user@pc.example.org: `direct` queues it, and delivers it to that
+    /// host; `refuse` rejects it
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) hosts: Option<Hosts>,
     /// Tell the primary which client sent a message, so that it can check the sender itself: by Postfix's
     /// XCLIENT command, by the PROXY protocol (version 2), or not [unless set: none]
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) tell_client: Option<TellClient>,
-    /// Show the cluster's certificate if the primary asks for one; one from a public authority may no longer
+    /// Present the cluster's certificate if the primary asks for one; one from a public authority may no longer
     /// identify a client [unless set: no]
     #[arg(long, value_enum, value_name = "WHETHER")]
     pub(crate) client_certificate: Option<YesNo>,
-    /// Whether a host's name may lead to a private or loopback address; one that is configured as an
-    /// address may always be used
+    /// Whether a host name may resolve to a private or loopback address; one that is configured as an address may
+    /// always be used
     #[arg(long, value_enum, value_name = "WHETHER")]
     pub(crate) private_addresses: Option<Permission>,
 }
@@ -249,10 +249,10 @@ fn lines(route: &Shown) -> Vec<String> {
     };
     let protocol = if route.lmtp { "LMTP" } else { "SMTP" };
     let tls = match (route.tls.as_str(), route.key.as_str()) {
-        ("opportunistic", _) => "under TLS where it is offered".to_owned(),
-        (_, key) if !key.is_empty() => format!("only under TLS, to the key {key}"),
-        ("required", _) => "only under TLS, whatever the certificate".to_owned(),
-        _ => "only under TLS, with a certificate that is good for the host's name".to_owned(),
+        ("opportunistic", _) => "over TLS where it is offered".to_owned(),
+        (_, key) if !key.is_empty() => format!("only over TLS, to the key {key}"),
+        ("required", _) => "only over TLS, whatever the certificate".to_owned(),
+        _ => "only over TLS, with a certificate that is valid for the host name".to_owned(),
     };
     let mut lines = vec![format!("Mail goes {to}, by {protocol}, {tls}.")];
     if !route.user.is_empty() {
@@ -260,7 +260,7 @@ fn lines(route: &Shown) -> Vec<String> {
     }
     if route.direct {
         lines.push(
-            "Mail for hosts below the domain is taken too, and goes to the host it names."
+            "Mail for hosts below the domain is accepted too, and goes to the host it names."
                 .to_owned(),
         );
     }
@@ -276,7 +276,7 @@ fn lines(route: &Shown) -> Vec<String> {
         lines.push("The primary may ask for the cluster's certificate.".to_owned());
     }
     if route.private {
-        lines.push("A host's name may lead to a private address.".to_owned());
+        lines.push("A host name may resolve to a private address.".to_owned());
     }
     lines
 }

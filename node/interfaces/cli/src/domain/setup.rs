@@ -18,7 +18,7 @@ const COLUMNS: usize = 76;
 pub(crate) struct Setup {
     /// The domain
     pub(super) name: String,
-    /// The product that the server runs [default: that of the primary, if its name tells]
+    /// The product that the server runs [default: that of the primary, if its name reveals it]
     #[arg(long = "for", value_name = "PRODUCT", value_parser = Product::ALL.map(Product::word))]
     product: Option<String>,
     /// Send a test message to this mailbox, and print the primary's reply (exit 3 unless it accepts the

@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use crate::output;
 
 /// The help of `--expire-now`.
-pub(crate) const EXPIRE_NOW: &str = "A shorter --lifetime applies to queued mail now, without its day of grace; also \
-                                     without --lifetime, to end that day early";
+pub(crate) const EXPIRE_NOW: &str = "A shorter --lifetime applies to queued mail now, without the one-day grace \
+    period; also without --lifetime, to end that day early";
 
 /// The answer to `--expire-now` where it ends nothing.
-pub(crate) const NO_GRACE: &str = "No queued mail has a grace.";
+pub(crate) const NO_GRACE: &str = "No queued mail is in a grace period.";
 
 /// The node's sentences, and the commands that undo the change and that end the grace. `set` is the command that
 /// changes the lifetime, as in `domain set example.org`, and `undo` has the options that restore the old lifetime.
@@ -27,7 +27,9 @@ pub(crate) fn lines(shortened: &Shortened, set: &str, undo: &str, is_done: bool)
     };
     lines.push(format!("{how}: holdfast {set} {undo}"));
     if is_done && shortened.in_grace > 0 {
-        lines.push(format!("To end the grace now: holdfast {set} --expire-now"));
+        lines.push(format!(
+            "To end the grace period now: holdfast {set} --expire-now"
+        ));
     }
     lines
 }

@@ -66,7 +66,7 @@ pub(super) async fn list(
     list.end(if is_all {
         "No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT"
     } else {
-        "No domain fits."
+        "No domain matches."
     })
 }
 

@@ -21,7 +21,7 @@ const SCHEMA: &str = "domain-signing/v1";
 pub(crate) struct Signing {
     /// The domain
     pub(crate) name: String,
-    /// Make the first key, or the next one; it signs once the DNS has it, and the old key signs until then
+    /// Create the first key, or the next one; it is used once its record is in the DNS, and the old key until then
     #[arg(long, visible_alias = "rotate")]
     pub(crate) new_key: bool,
     /// Delete the private keys; the domain's mail is not signed any more
@@ -42,7 +42,7 @@ pub(super) async fn run(
         domain: name.clone(),
     };
     let keys = if asked.new_key {
-        let failed = format!("no key was made for {name}");
+        let failed = format!("no key was created for {name}");
         client::answer(&failed, client.signing_make_key(request))
             .await?
             .keys
@@ -82,8 +82,13 @@ fn show(
     }
     output.line(match (is_signing, keys) {
         (true, _) => format!("Mail from {name} is signed."),
-        (false, [newest, ..]) if newest.state == "waiting" => format!("Mail from {name} is not signed yet."),
-        (false, _) => format!("Mail from {name} is not signed. To make a key: holdfast domain signing {name} --new-key"),
+        (false, [newest, ..]) if newest.state == "waiting" => {
+            format!("Mail from {name} is not signed yet.")
+        }
+        (false, _) => format!(
+            "Mail from {name} is not signed. To create a key: holdfast domain signing {name} \
+            --new-key"
+        ),
     })?;
     for key in keys {
         show_key(key, output)?;

@@ -21,7 +21,7 @@ pub(crate) struct Events {
     /// Print each further change until interrupted
     #[arg(long)]
     follow: bool,
-    /// For a history, which other commands have
+    /// Not supported: other commands show the history
     #[arg(long, value_name = "TIME", hide = true)]
     since: Option<String>,
 }
@@ -30,7 +30,7 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
     let Events { follow, since } = asked;
     if let Some(since) = since {
         let text = format!(
-            "`events` lists the problems of this moment. For earlier changes, type: holdfast audit   (for mail: \
+            "`events` lists the problems of this moment. For earlier changes, run: holdfast audit   (for mail: \
              holdfast mail trace --since {since})"
         );
         return Err(Failure::new(text, "").exit(Exit::Usage));
@@ -55,7 +55,7 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
     if !output.is_json() {
         if has_remarks {
             eprintln!(
-                "The remarks are from the last check. To check again: holdfast doctor --cluster"
+                "The warnings are from the last check. To check again: holdfast doctor --cluster"
             );
         } else if exit == Exit::Done {
             eprintln!("No problem. To see changes as they happen: holdfast events --follow");
@@ -67,7 +67,7 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
 fn line(event: &Event) -> String {
     let at = output::rfc3339(event.at_ms).unwrap_or_default();
     let mark = match (event.remark, event.good) {
-        (true, _) => "  remark: ",
+        (true, _) => "  warning: ",
         (false, true) => "  ",
         (false, false) => "! ",
     };

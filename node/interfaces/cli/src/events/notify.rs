@@ -17,7 +17,7 @@ const EXAMPLES: &str = r#"Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Notify {
-    /// The targets of this domain [default: the operator's, which are told about all domains]
+    /// The targets of this domain [default: the operator's, which are notified about all domains]
     #[arg(long, global = true, value_name = "NAME")]
     domain: Option<String>,
     #[command(subcommand)]
@@ -51,7 +51,7 @@ enum Command {
     },
     /// List the mailboxes and webhooks that get notices
     List,
-    /// List the last notices, and what became of them
+    /// List the last notices, and their outcomes
     Log,
     /// Stop the notices to a mailbox or a webhook
     Remove {
@@ -133,12 +133,12 @@ async fn add(client: &mut Client, new: TargetAddRequest, output: Output) -> Resu
     let to = plain(&target.address);
     output.line(if target.confirmed {
         format!(
-            "Notices go to {to} from now on. To try it: holdfast notify test {id}{of_domain}\n\
+            "Notices go to {to} from now on. To test it: holdfast notify test {id}{of_domain}\n\
              The secret for their signatures is shown only now: {secret}"
         )
     } else {
         format!(
-            "A mail with a code is on its way to {to}. Open its link, or type: holdfast notify confirm {id} CODE{of_domain}"
+            "A mail with a code is on its way to {to}. Open its link, or run: holdfast notify confirm {id} CODE{of_domain}"
         )
     })
 }

@@ -22,7 +22,7 @@ pub(crate) struct Which {
     /// Only show how much mail that is, with some of its senders and recipients
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation; scripts need this if they name no ids
+    /// Do not ask for confirmation; scripts need this if they give no ids
     #[arg(long)]
     yes: bool,
 }
@@ -46,7 +46,7 @@ pub(crate) struct WhichOpen {
 pub(crate) struct WhichQueued {
     #[command(flatten)]
     pub(crate) which: Which,
-    /// Also take mail that is queued or on hold, not only refused mail; with another state, add only queued mail
+    /// Also select mail that is queued or on hold, not only refused mail; with another state, add only queued mail
     #[arg(long, alias = "held")]
     queued: bool,
     #[command(flatten)]
@@ -228,13 +228,13 @@ async fn is_confirmed(
     let consequence = match asked.how.as_str() {
         "delete" => " Deleted mail can be restored within 24 hours.",
         "discard" if status::ask(client).await?.finished.is_some() => {
-            " The senders are not told. Discarded mail can be redelivered within 24 hours."
+            " The senders are not notified. Discarded mail can be redelivered within 24 hours."
         }
-        "discard" => " Discarded mail cannot be restored, and the senders are not told.",
+        "discard" => " Discarded mail cannot be restored, and the senders are not notified.",
         "bounce" => {
-            " The senders are told that their mail was not delivered. That cannot be undone."
+            " The senders are notified that their mail was not delivered. That cannot be undone."
         }
-        "redeliver" => " Recipients who still have a message get it twice.",
+        "redeliver" => " Recipients who still have a message get a duplicate.",
         "purge" => " Purged mail is in no list, and cannot be redelivered.",
         _ => "",
     };
@@ -274,7 +274,7 @@ fn shared(how: &str, reply: &MailDisposeReply) -> String {
         return String::new();
     }
     let mut text = format!(
-        "\n{}. To take them too: holdfast mail {how} ID --domain DOMAIN",
+        "\n{}. To include them: holdfast mail {how} ID --domain DOMAIN",
         skipped(reply)
     );
     for id in &reply.shared_ids {
@@ -326,7 +326,7 @@ fn advice(how: &str) -> &'static str {
         "hold" => " `holdfast mail release` ends the hold.",
         "release" | "redeliver" => " Delivery begins now, or when the primary is back.",
         "delete" => " `holdfast mail undelete` restores deleted mail within 24 hours.",
-        "discard" => " The senders are not told.",
+        "discard" => " The senders are not notified.",
         "dismiss" => " Dismissed mail stays listed, and raises no alert.",
         _ => "",
     }
@@ -349,6 +349,6 @@ fn why_none(how: &str, decision: &Decision) -> &'static str {
         "dismiss" => "only expired mail can be dismissed, and only once",
         "purge" => "only finished mail can be purged; `holdfast mail discard` finishes mail",
         _ if decision.also_queued => "deleted mail must be restored first",
-        _ => "the mail was not refused; to take other mail, add --queued",
+        _ => "the mail was not refused; to include other mail, add --queued",
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct WhichDomains {
     ids: Vec<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,
-    /// All queued mail of all domains, but for those that are paused
+    /// All queued mail of all domains, except paused domains
     #[arg(long, conflicts_with_all = ["filter", "ids"])]
     all: bool,
     /// Only show the domains and the number of their messages

@@ -58,27 +58,27 @@ To undo:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Mail {
-    /// List open or finished mail, domain by domain, oldest first
+    /// List mail in the queue or finished mail, by domain, oldest first
     ///
-    /// Open mail is queued, refused, on hold or deleted.
+    /// Mail in the queue is queued, refused, on hold or deleted.
     #[command(after_help = LIST)]
     List(ListMail),
-    /// Show one message, and why it waits or how it ended
+    /// Show one message, and why it is waiting or what its outcome was
     ///
-    /// Also its recipients, its header, and which nodes have it.
+    /// It also shows its recipients, its header, and which nodes have it.
     Show {
         /// Id from `mail list`
         id: String,
     },
     /// Show the history of messages, from all nodes
     ///
-    /// It has clients, rejections, delivery attempts with their replies, and decisions by people.
-    /// By default, nodes keep 30 days.
+    /// It includes clients, rejections, delivery attempts with their replies, and decisions by people. By default,
+    /// nodes keep 30 days.
     #[command(after_help = TRACE)]
     Trace(TraceMail),
     /// Try delivery now, without waiting for the next attempt
     ///
-    /// For a domain, or for all domains that have such mail. Mail on hold stays there.
+    /// For one domain, or for all domains with matching mail. Mail on hold is not delivered.
     #[command(after_help = DELIVER)]
     #[command(alias = "flush")]
     #[command(
@@ -87,18 +87,18 @@ pub(crate) enum Mail {
     Deliver(WhichDomains),
     /// Try refused mail again, as if it had just arrived
     Requeue(WhichOpen),
-    /// End refused mail, or with --queued other mail too, without telling its senders
+    /// Discard refused mail, or with --queued other mail too, without notifying its senders
     ///
     /// `redeliver` brings it back within 24 hours.
     Discard(WhichQueued),
-    /// End refused mail, or with --queued other mail too, and notify its senders
+    /// Bounce refused mail, or with --queued other mail too, to its senders
     #[command(after_help = BOUNCE)]
     Bounce(WhichQueued),
     /// Put mail on hold: it is neither delivered nor bounced until `release`
     Hold(WhichOpen),
     /// Release mail on hold, so that it is delivered
     Release(WhichOpen),
-    /// Delete mail, without telling its senders; `undelete` restores it within 24 hours
+    /// Delete mail, without notifying its senders; `undelete` restores it within 24 hours
     #[command(after_help = DELETE)]
     Delete(WhichOpen),
     /// Restore deleted mail
@@ -108,9 +108,9 @@ pub(crate) enum Mail {
     /// That is bounced, dropped and discarded mail, or with --delivered the kept copies.
     #[command(after_help = REDELIVER)]
     Redeliver(WhichFinished),
-    /// Mark expired mail as seen, which ends its alert; the mail stays listed
+    /// Mark expired mail as seen, which clears its alert; the mail stays listed
     Dismiss(WhichFinished),
-    /// Remove finished mail for good, which frees its disk space
+    /// Remove finished mail permanently, which frees its disk space
     Purge(WhichFinished),
 }
 
@@ -202,7 +202,7 @@ fn check_ids(verb: &str, ids: &[String]) -> Result<(), Failure> {
         } else {
             ("a domain", format!("--domain {text}"))
         };
-        let meant = format!("{text:?} is {what}, not an id. Type: holdfast mail {verb} {option}");
+        let meant = format!("{text:?} is {what}, not an id. Run: holdfast mail {verb} {option}");
         return Err(Failure::new(meant, "").exit(Exit::Usage));
     }
     Ok(())
@@ -260,17 +260,17 @@ mod tests {
             (
                 "deliver",
                 "shop.example",
-                "error: \"shop.example\" is a domain, not an id. Type: holdfast mail deliver --domain shop.example",
+                "error: \"shop.example\" is a domain, not an id. Run: holdfast mail deliver --domain shop.example",
             ),
             (
                 "trace",
                 "shop.example",
-                "error: \"shop.example\" is a domain, not an id. Type: holdfast mail trace --to @shop.example",
+                "error: \"shop.example\" is a domain, not an id. Run: holdfast mail trace --to @shop.example",
             ),
             (
                 "show",
                 "ann@shop.example",
-                "error: \"ann@shop.example\" is an address, not an id. Type: holdfast mail list --to ann@shop.example   (or --from)",
+                "error: \"ann@shop.example\" is an address, not an id. Run: holdfast mail list --to ann@shop.example   (or --from)",
             ),
         ] {
             assert_eq!(reported(verb, text).as_deref(), Some(line));

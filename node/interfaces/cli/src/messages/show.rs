@@ -44,7 +44,7 @@ fn as_lines(mail: &MailShown) -> Vec<String> {
     }
     if !mail.only_fates {
         say("options", options(mail));
-        say("body on", bodies(&mail.bodies));
+        say("stored on", bodies(&mail.bodies));
     }
     for dsn in &mail.pending_dsns {
         say(
@@ -83,12 +83,12 @@ fn received(mail: &MailShown, now: Now) -> String {
 fn sender(mail: &MailShown) -> String {
     let proof = match mail.proof.as_str() {
         _ if mail.authentication.is_empty() => return String::new(),
-        _ if mail.sender_proven => "proven",
-        "unknown" => "not proven",
-        "dns_failed" => "not proven, because the DNS failed",
+        _ if mail.sender_proven => "authenticated",
+        "unknown" => "not authenticated",
+        "dns_failed" => "not authenticated, because the DNS failed",
         "forged" => "looks forged",
         // An older node does not send `proof`.
-        _ => "may be forged, so it gets no notifications",
+        _ => "may be forged, so it gets no bounces or delay warnings",
     };
     format!("{proof} ({})", mail.authentication)
 }
@@ -394,7 +394,7 @@ Message 01ABC
   spam       Yes, score=7.20 tests=zen.example
   Subject:   Invoice 2J 7
   options    7BIT RET=HDRS
-  body on    n1; not on n2; no answer from n3
+  stored on  n1; not on n2; no answer from n3
 
 To b@example.org
   Queued for 2 hours.
@@ -411,7 +411,7 @@ To c@example.org
 
 To e@example.org
   deleted by  [2Jann
-  its content gave way to new mail
+  its content was removed to make room for new mail
   at 1970-01-01T01:46:40Z
 
 To d@other.example

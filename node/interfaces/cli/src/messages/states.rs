@@ -35,7 +35,7 @@ pub(super) struct NotQueued {
 
 #[derive(Args, Debug, Default)]
 pub(super) struct FinishedStates {
-    /// Finished mail with any fate
+    /// Finished mail with any outcome
     #[arg(long)]
     pub(super) finished: bool,
     /// Finished mail that was delivered, if its domain keeps such mail
@@ -53,7 +53,7 @@ pub(super) struct FinishedStates {
     /// Only dropped mail that expired and raises the alert
     #[arg(long, conflicts_with_all = ["finished", "delivered", "bounced", "discarded"])]
     pub(super) missed: bool,
-    /// Only mail that got its fate since: 3d (ago), 05:00, 2026-12-18 14:30, … (UTC)
+    /// Only mail that finished since: 3d (ago), 05:00, 2026-12-18 14:30, … (UTC)
     #[arg(long, value_name = "TIME", value_parser = values::past)]
     pub(super) since: Option<Past>,
 }
@@ -123,7 +123,7 @@ pub(super) fn kept_in_words(kept: &MailKept, now: Now) -> String {
             "can be redelivered for {}",
             now.until(kept.content_until_ms)
         ),
-        "gave_way" => "its content gave way to new mail".to_owned(),
+        "gave_way" => "its content was removed to make room for new mail".to_owned(),
         _ => "its content is removed".to_owned(),
     }
 }

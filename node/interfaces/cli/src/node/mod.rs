@@ -31,25 +31,25 @@ const DRAIN: &str = r#"Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
-    /// Give the place of a lost, full or cut-off node to a new node. The old node's certificate is refused from then on
+    /// Replace a lost, full or cut-off node with a new node. The old node's certificate is refused from then on
     #[command(after_help = REPLACE)]
     Replace(Replace),
-    /// Prepare a node for maintenance, and wait until it is safe to stop. The node takes no mail (421), and
-    /// gives leadership and deliveries to the other nodes. It still votes. The command refuses if the
-    /// cluster needs the node. You can interrupt it and type it again
+    /// Prepare a node for maintenance, and wait until it is safe to stop. The node accepts no mail (421), and hands
+    /// leadership and deliveries over to the other nodes. It still votes. The command refuses if the cluster needs the
+    /// node. You can interrupt it and run it again
     #[command(after_help = DRAIN)]
     Drain {
         /// Name or id
         node: String,
-        /// Only say whether it is possible
+        /// Only check whether it is possible
         #[arg(long)]
         dry_run: bool,
     },
-    /// Put a drained node back to work
+    /// Put a drained node back in service
     Undrain {
         /// Name or id
         node: String,
-        /// Only say what would happen
+        /// Only show what would happen
         #[arg(long)]
         dry_run: bool,
     },
@@ -57,12 +57,12 @@ pub(crate) enum Node {
 
 #[derive(Args, Debug)]
 pub(crate) struct Replace {
-    /// The node that is lost for good, or has a full disk or a bad link: name or id
+    /// The node that is permanently lost, or has a full disk or a bad network link: name or id
     dead: String,
     /// The new node, which has joined with a token: name or id
     #[arg(long, value_name = "NEW")]
     with: String,
-    /// Only say what would happen
+    /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation
@@ -96,9 +96,9 @@ async fn drain(
     tokio::select! {
         ended = steps => ended?,
         _ = tokio::signal::ctrl_c() => {
-            let why = "the command was interrupted; the node goes on preparing";
+            let why = "the command was interrupted; the node continues to drain";
             return Err(Failure::new(format!("{node} is not safe to stop yet"), why).fix(format!(
-                "wait for it: holdfast node drain {node}; or put it back to work: holdfast node undrain {node}"
+                "wait for it: holdfast node drain {node}; or put it back in service: holdfast node undrain {node}"
             )));
         }
     };
@@ -167,7 +167,7 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
     let show = |line: &str| {
         if !has_begun {
             on_stderr(
-                "if you interrupt this command, the replacement goes on; type it again to see the progress",
+                "if you interrupt this command, the replacement continues; run it again to see the progress",
             );
             has_begun = true;
         }

@@ -36,7 +36,7 @@ fn lines(found: &NameUse, absence: Absence) -> Vec<String> {
     let name = &found.smtp_name;
     if found.is_taken_over {
         return vec![format!(
-            "another node has the name {name} too; its A and AAAA records must lead to that node"
+            "another node has the name {name} too; its A and AAAA records must point to that node"
         )];
     }
     let mut lines = Vec::new();
@@ -47,7 +47,7 @@ fn lines(found: &NameUse, absence: Absence) -> Vec<String> {
     if found.alone > 0 {
         let more = found.alone > found.first_alone.len() as u64;
         lines.push(format!(
-            "warning: without it, no node takes mail for {}: {}{}",
+            "warning: without it, no node accepts mail for {}: {}{}",
             count(found.alone, "domain"),
             found.first_alone.join(", "),
             if more { ", …" } else { "" }
@@ -61,8 +61,8 @@ fn lines(found: &NameUse, absence: Absence) -> Vec<String> {
     }
     if absence == Absence::ForGood && !lines.is_empty() {
         lines.push(format!(
-            "to keep those records good, let a new node take the name over: smtp.name = \"{name}\", and its addresses \
-             in the DNS. Keep the old addresses as long as {name} leads there"
+            "to keep those records valid, let a new node take the name over: smtp.name = \"{name}\", and its addresses \
+             in the DNS. Keep the old addresses as long as {name} resolves to them"
         ));
     }
     lines
@@ -91,7 +91,7 @@ mod tests {
             reported[0],
             "the MX records of 31 domains lead to mx3.example"
         );
-        assert!(reported[1].ends_with("takes mail for 2 domains: a.example, …"));
+        assert!(reported[1].ends_with("accepts mail for 2 domains: a.example, …"));
         assert!(reported[2].ends_with("MX records of 1 domain") && reported.len() == 3);
         assert!(lines(&used, Absence::ForGood)[3].contains("take the name over"));
     }

@@ -14,7 +14,7 @@ const EXAMPLE: &str = r#"Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLE)]
 pub(crate) struct Serve {
-    /// Stop when the process that started this one ends, so that a sandbox leaves nothing behind
+    /// Stop when the parent process exits, so that a sandbox leaves nothing behind
     #[arg(long, hide = true)]
     die_with_parent: bool,
 }

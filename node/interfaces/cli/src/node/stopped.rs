@@ -107,7 +107,7 @@ impl Data {
         let copy = copy.display();
         let why = format!("{dir} is a mount point, so it cannot be renamed; nothing was changed");
         Err(Failure::new(failed, why).exit(Exit::Refused).fix(format!(
-            "type these four lines instead; the last one takes --with and --deliver as this command does:\n    \
+            "run these four commands instead; the last one takes --with and --deliver as this command does:\n    \
              holdfast snapshot save --stopped {copy} --config {file}\n    \
              mkdir {dir}/before-recovery\n    \
              mv {old} {dir}/before-recovery/\n    \

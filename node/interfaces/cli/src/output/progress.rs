@@ -30,7 +30,7 @@ pub(crate) async fn follow(
                 "the node closed the connection before the work was done",
             )
             .exit(Exit::Unreachable)
-            .fix("the work may go on: see `holdfast cluster status`"));
+            .fix("the work may still be running: see `holdfast cluster status`"));
         };
         let line = progress_line(&step);
         if line != shown && !line.is_empty() {

@@ -28,7 +28,7 @@ pub(super) fn sentences(status: &StatusReply) -> Vec<String> {
         )
     };
     let what_to_do = (!status.damaged.is_empty()).then(|| {
-        "Damaged mail is on hold, and goes on when a node with a copy answers. To end it and notify its sender: \
+        "Damaged mail is on hold, and is released when a node with a copy answers. To bounce it to its sender: \
          holdfast mail bounce --on-hold ID"
             .to_owned()
     });
@@ -55,7 +55,7 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
 /// Makes the node read all its bodies. The call has no time limit, because its time grows with the stored mail.
 pub(super) async fn check(client: &mut Client, output: Output) -> Result<Exit, Failure> {
     let checked = client.check_bodies(Empty {}).await;
-    let checked = client::untimed("the bodies could not be checked", checked)?;
+    let checked = client::untimed("the stored messages could not be checked", checked)?;
     if output.is_json() {
         let result = json!({
             "node_id": checked.node_id,
@@ -68,7 +68,7 @@ pub(super) async fn check(client: &mut Client, output: Output) -> Result<Exit, F
         output.json("check-bodies/v1", &result)?;
     } else {
         output.line(format!(
-            "Good bodies on this node: {}. Missing or damaged: {}.",
+            "Intact stored messages on this node: {}. Missing or damaged: {}.",
             checked.good, checked.bad
         ))?;
         output.lines(&checked.first_bad)?;

@@ -22,8 +22,8 @@ pub(crate) struct Status {
     /// same hash
     #[arg(long)]
     state_hash: bool,
-    /// Read every body on this node now, and name those that are missing or damaged. The node then fetches them.
-    /// This takes as long as the disk needs for all mail
+    /// Read every stored message on this node now, and list those that are missing or damaged. The node then fetches
+    /// them. This takes as long as reading all mail from disk
     #[arg(long, conflicts_with = "state_hash")]
     check_bodies: bool,
 }

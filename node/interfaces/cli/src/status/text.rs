@@ -112,7 +112,7 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
     }
     for one in &status.missed {
         lines.push(format!(
-            "Expired without a notification: {} for {}.",
+            "Expired without a bounce: {} for {}.",
             output::count(one.messages, "message"),
             to_unicode(&one.domain)
         ));
@@ -187,7 +187,7 @@ pub(super) fn mail(status: &StatusReply) -> String {
         return format!("Mail: {count}, {size}.");
     }
     format!(
-        "Mail: {count}, {size}. Queued: {queued}. Refused, on hold, deleted or notifications: {} (holdfast mail list).",
+        "Mail: {count}, {size}. Queued: {queued}. Refused, on hold, deleted or DSNs: {} (holdfast mail list).",
         all - queued
     )
 }
@@ -306,7 +306,7 @@ pub(super) fn state(node: &NodeStatus) -> String {
         Some(fault) if *fault == FETCHING => format!(
             "{} {}",
             fault.state,
-            output::count(node.bodies_missing, "body")
+            output::count(node.bodies_missing, "message")
         ),
         Some(fault) => fault.state.to_owned(),
     }
@@ -410,8 +410,8 @@ n2    us      voter   ready          1  40 ms   318   71%  0.1.0
 n3    ap      voter   unreachable    -      -     -     -  -
 n3 does not answer: no answer within 2 s (runbook HoldfastNodeDown).
 
-Mail: 318 messages, 41 MB. Queued: 316. Refused, on hold, deleted or
-notifications: 2 (holdfast mail list).
+Mail: 318 messages, 41 MB. Queued: 316. Refused, on hold, deleted or DSNs: 2
+(holdfast mail list).
 DOMAIN            QUEUED  BYTES  OLDEST  BY  NEXT  STATE
 example.org          158  21 MB   2h14m  n2    2s  down 2h14m, 2 refused: conne…
 customer.example     158  21 MB   2h14m  n2    2s  451 4.7.1 greylisted  [2J, c…
@@ -459,7 +459,7 @@ Bounced: 3 messages for late.example, the last 1h6m ago."
             bodies_missing: 2,
             ..node(1, true)
         };
-        assert_eq!(state(&missing), "fetching 2 bodies");
+        assert_eq!(state(&missing), "fetching 2 messages");
         let drained = NodeStatus {
             drained: true,
             ..node(1, true)

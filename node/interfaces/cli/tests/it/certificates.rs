@@ -15,7 +15,7 @@ fn access_is_granted_used_and_revoked_and_the_audit_says_by_whom() {
         |name, role, out: &str| node.run(&["access", "grant", name, "--role", role, "--out", out]);
     let ran = grant("ann", "viewer", &ann);
     says(&ran, 0, "ann has access as viewer until ");
-    says(&ran, 0, "ann types: holdfast --node HOST:PORT --identity ");
+    says(&ran, 0, "ann runs: holdfast --node HOST:PORT --identity ");
     let mode = std::os::unix::fs::PermissionsExt::mode(
         &std::fs::metadata(&ann).expect("it is there").permissions(),
     );
@@ -60,7 +60,7 @@ fn access_is_granted_used_and_revoked_and_the_audit_says_by_whom() {
     says(&ran, 0, "ann would lose access. Nothing was changed.");
     says(&afar(&ann, &["status"]), 0, "Works.");
     let ran = afar(&bob, &["access", "revoke", "ann"]);
-    says(&ran, 0, "The access of ann has ended.");
+    says(&ran, 0, "The access of ann is revoked.");
     says(&afar(&ann, &["status"]), 5, "ann has no access any more");
     says(
         &afar(&bob, &["access", "revoke", "ann"]),
@@ -123,7 +123,7 @@ fn a_certificate_is_ordered_shown_with_its_error_and_no_longer_ordered() {
     says(
         &ran,
         0,
-        "Each name must lead to a node that answers on port 80",
+        "Each name must resolve to a node that answers on port 80",
     );
     let begun = std::time::Instant::now();
     // No server listens there.

@@ -57,7 +57,7 @@ fn a_good_file_passes_the_check_and_a_bad_one_is_named_with_its_line() {
     assert_eq!(ran.status.code(), Some(0), "{}", text(&ran.stderr));
     let reported = text(&ran.stdout);
     assert!(
-        reported.contains("\nwarning: senders do not come to 10.0.0.1:25"),
+        reported.contains("\nwarning: senders do not connect to 10.0.0.1:25"),
         "{reported}"
     );
 

@@ -159,7 +159,7 @@ fn the_grace_of_a_plan_is_ended_by_the_option_alone() {
         0,
         "plan set long --expire-now",
     );
-    operator.says("domain show a.example", 0, "grace keeps 1 message");
+    operator.says("domain show a.example", 0, "grace period keeps 1 message");
     operator.says(
         "plan set long --expire-now",
         0,

@@ -311,10 +311,11 @@ fn occasion(kind: EventKind) -> (&'static str, &'static str) {
         EventKind::QuotaFull => domain("The quota is full."),
         EventKind::MailExpiring => domain("Queued mail expires soon."),
         EventKind::MailUndelivered => domain(
-            "Mail has expired, or was refused for good. This comes at most once a day, and not for spam of unproven senders alone.",
+            "Mail has expired, or was refused permanently. This comes at most once a day, and not for spam of unproven \
+             senders alone.",
         ),
         EventKind::ServerRefuses => domain(
-            "The primary demands something of the nodes, or refuses most mail of proven senders.",
+            "The primary demands something of the nodes, or refuses most mail of authenticated senders.",
         ),
         EventKind::DeliveryStalled => domain("The primary is up, but accepts no queued mail."),
         EventKind::Unprotected => domain(

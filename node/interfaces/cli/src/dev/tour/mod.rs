@@ -61,7 +61,7 @@ pub(crate) struct Switch {
     /// The tour's folder
     #[arg(long)]
     dir: PathBuf,
-    /// What the server is from now on
+    /// The server's new state
     state: ServerState,
 }
 
@@ -184,7 +184,7 @@ impl Tour {
         if accounts.accounts.is_empty() {
             if !output.is_json() {
                 eprintln!(
-                    "The cluster runs. Senders bring mail, and the nodes find the customer's server down …"
+                    "The cluster runs. Senders send mail, and the nodes find the customer's server down …"
                 );
             }
             add_customers(client, plan).await?;
@@ -213,8 +213,8 @@ impl Tour {
         let config = sandbox.config(&sandbox.plan().nodes[0].name);
         format!(
             "
-The cluster keeps the mail of {DOMAIN} while its server is down. These links sign in.
-The browser warns of the certificate, because the nodes have signed it themselves.
+The cluster keeps the mail of {DOMAIN} while its server is down. Here are sign-in links.
+The browser will warn about the certificate, because it is self-signed.
 
   Ann's inbox            {inbox}
   the customer's portal  {portal}

@@ -48,7 +48,10 @@ where
                 Ok(None) => {}
                 Ok(result) => return result,
                 Err(error) => {
-                    return Some(Err(Failure::new("the work on a domain broke off", error)));
+                    return Some(Err(Failure::new(
+                        "the work on a domain was interrupted",
+                        error,
+                    )));
                 }
             }
         }

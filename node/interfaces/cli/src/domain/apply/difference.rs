@@ -64,7 +64,7 @@ impl Difference {
         allowed: Allowed,
     ) -> Result<Self, Failure> {
         let failed = format!(
-            "line {}: {} cannot be as the file says; nothing was changed",
+            "line {}: {} cannot be set as the file says; nothing was changed",
             entry.line,
             entry.name.to_unicode()
         );
@@ -282,7 +282,7 @@ impl Difference {
             );
             return Err(Failure::new(failed, why)
                 .exit(Exit::Usage)
-                .fix("have the primary asked instead: recipients = \"verify\""));
+                .fix("ask the primary instead: recipients = \"verify\""));
         }
         let listed = if self.is_new {
             Vec::new()
@@ -334,7 +334,7 @@ impl Difference {
 
     /// Sends the requests that the comparison has prepared.
     pub(crate) async fn apply(mut self, mut client: Client) -> Result<Self, Failure> {
-        let failed = format!("{} is not yet as the file says", self.name.to_unicode());
+        let failed = format!("{} does not match the file yet", self.name.to_unicode());
         let is_list_first = self.is_list_first();
         if is_list_first {
             self.set_recipients(&mut client, &failed).await?;

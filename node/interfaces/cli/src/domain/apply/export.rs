@@ -28,7 +28,7 @@ pub(crate) struct Export {
     /// The domains; without a name: all
     #[arg(value_name = "NAME")]
     names: Vec<String>,
-    /// As a table with titles (CSV), for a spreadsheet
+    /// As CSV with a header row, for a spreadsheet
     #[arg(long, conflicts_with_all = ["json", "output"])]
     csv: bool,
 }

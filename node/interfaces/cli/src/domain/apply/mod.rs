@@ -29,28 +29,28 @@ const PROGRESS_EVERY: usize = 10_000;
 
 #[derive(Args, Debug)]
 pub(crate) struct Apply {
-    /// The file: TOML, a table with titles (CSV or .xlsx), or one domain a line; - for standard input
+    /// The file: TOML, a table with a header row (CSV or .xlsx), or one domain per line; - for standard input
     #[arg(required_unless_present = "feed")]
     file: Option<PathBuf>,
-    /// Sync with a mail server's export instead: each of its domains alone in a line, and their addresses; - for
+    /// Sync with a mail server's export instead: each of its domains on a line of its own, and their addresses; - for
     /// standard input. Prints only changes and faults
     #[arg(long, value_name = "FILE", requires = "primary", conflicts_with_all = ["file", "only_these", "expire_now"])]
     feed: Option<PathBuf>,
-    /// The primary of each new domain for which the file names none: HOST:PORT, or `mx`. With --feed, the server that
-    /// the feed is from
+    /// The primary of each new domain that has none in the file: HOST:PORT, or `mx`. With --feed, the server that the
+    /// feed is from
     #[arg(long, value_name = "SERVER")]
     primary: Option<String>,
-    /// Only say what would change
+    /// Only show what would change
     #[arg(long)]
     dry_run: bool,
-    /// Also list the domains that the file does not name. They stay as they are
+    /// Also list the domains that are not in the file. They are left unchanged
     #[arg(long)]
     only_these: bool,
-    /// A shorter lifetime applies to the queued mail of the file's domains now, without its day of grace
+    /// A shorter queue lifetime applies to the queued mail of the file's domains now, without the one-day grace period
     #[arg(long)]
     expire_now: bool,
     /// Reject mail for the names that the file's lists lose or have lost. Not for a scheduled run: a failed export
-    /// would cost mail
+    /// would lose mail
     #[arg(long)]
     confirm_removal: bool,
 }
@@ -144,7 +144,7 @@ fn read(file: &Path) -> Result<Vec<Entry>, Failure> {
     })?;
     if !own_columns.is_empty() {
         eprintln!(
-            "These columns are no settings, and are left out: {}.",
+            "These columns are not settings, and are ignored: {}.",
             output::plain(&own_columns.join(", "))
         );
     }
@@ -177,7 +177,7 @@ pub(super) fn require_own_settings(shown: &Shown, failed: &str) -> Result<(), Fa
     if shown.own.is_some() {
         return Ok(());
     }
-    let why = "the node runs an older version, which does not tell all settings of a domain";
+    let why = "the node runs an older version, which does not report all settings of a domain";
     Err(Failure::new(failed, why)
         .exit(Exit::Refused)
         .fix("upgrade the node, or ask another one with --node"))
@@ -327,7 +327,7 @@ impl Counts {
 
     fn before_a_failure(&self) -> String {
         let done = output::count(self.added + self.changed, "domain");
-        format!("{done} changed before that stay so, and the same command goes on from there")
+        format!("{done} changed before that stay changed, and the same command resumes from there")
     }
 
     fn summary(&self, dry_run: bool) -> String {

@@ -198,7 +198,7 @@ fn records(text: &str, separator: char) -> Result<Vec<Record>, Mistake> {
             }
             letter => {
                 if let Some(line) = closed.filter(|_| !letter.is_whitespace()) {
-                    let text = "there is text behind the closing quote (\"); one quote is missing, or too many";
+                    let text = "there is text after the closing quote (\"); one quote is missing, or too many";
                     return Err(Mistake::new(line, text));
                 }
                 line += usize::from(letter == '\n');

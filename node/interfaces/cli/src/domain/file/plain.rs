@@ -28,7 +28,7 @@ pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
             mistakes.push(Mistake::new(line, text));
         } else if let Some(more) = words.find(|word| word.contains('.')) {
             let text = format!(
-                "`{more}` stands behind the domain; write one domain a line, or a table with the titles: name,primary"
+                "`{more}` follows the domain; write one domain per line, or a table with the header row: name,primary"
             );
             mistakes.push(Mistake::new(line, text));
         } else if seen.insert(name.to_lowercase()) {
@@ -96,11 +96,11 @@ mod tests {
             ),
             (
                 "a.example : b.example\n",
-                "line 1: `b.example` stands behind the domain",
+                "line 1: `b.example` follows the domain",
             ),
             (
                 "a.example: 192.0.2.25\n",
-                "line 1: `192.0.2.25` stands behind the domain",
+                "line 1: `192.0.2.25` follows the domain",
             ),
             (
                 "a.example\nb..example\n",

@@ -171,7 +171,7 @@ impl Addresses {
             Recipients::Listed(_) if self.is_verified => "go by the list alone",
             _ => return recipients,
         };
-        let note = format!("`reject_unverified_recipient` is not taken over: the nodes {instead}.");
+        let note = format!("`reject_unverified_recipient` is not converted: the nodes {instead}.");
         report.note(note).about(name);
         recipients
     }

@@ -153,7 +153,7 @@ impl Domains {
                 ALIAS => continue,
                 _ if is_own_host(name.as_str(), postfix) && !self.relayed.contains(name) => continue,
                 _ => report.problem(format!(
-                    "{shown} is left out: Postfix delivers its mail itself ({parameter}). If the nodes are to take \
+                    "{shown} is left out: Postfix delivers its mail itself ({parameter}). If the nodes are to accept \
                      it, add it with its primary."
                 )),
             };

@@ -175,7 +175,7 @@ fn text_of(file: &Path) -> Result<String, String> {
         let database = databases.find(|(end, _)| Path::new(&format!("{name}.{end}")).exists());
         match database {
             Some((end, kind)) if error.kind() == io::ErrorKind::NotFound => {
-                format!("only {name}.{end} is there; first type: postmap -s {kind}:{name} >{name}")
+                format!("only {name}.{end} is there; first run: postmap -s {kind}:{name} >{name}")
             }
             _ => format!("{name}: {error}"),
         }
@@ -205,7 +205,7 @@ mod tests {
             assert_eq!(read, Ok("a.example x\n".to_owned()));
         }
         let why = machine.text("/etc/postfix/domains").unwrap_err();
-        assert!(why.contains("first type: postmap -s hash:"), "{why}");
+        assert!(why.contains("first run: postmap -s hash:"), "{why}");
         assert!(machine.text("/etc/postfix/main.cf").is_err());
         std::fs::write(copy.path().join("mac"), "a.example x\rb.example x\r").unwrap();
         let why = machine.text("/etc/postfix/mac").unwrap_err();

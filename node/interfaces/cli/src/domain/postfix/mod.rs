@@ -88,13 +88,13 @@ pub(crate) fn run(asked: &FromPostfix, output: Output) -> Result<Exit, Failure> 
         eprintln!("{}", plain(&line));
     }
     if domains.is_empty() {
-        eprintln!("There is no domain to take over.");
+        eprintln!("There is no domain to convert.");
     }
     if report.problems() == 0 {
         return Ok(Exit::Done);
     }
     eprintln!(
-        "The file is not complete: {} can cost mail that Postfix accepts. See the manual's page \
+        "The file is not complete: {} can lose mail that Postfix accepts. See the manual's page \
          moving-from-postfix.md.",
         count(report.problems() as u64, "problem")
     );

@@ -84,7 +84,7 @@ impl<'a> Delivery<'a> {
             format!("{}:{}", hop.host, hop.port)
         };
         if items(&route.next_hops).len() > 1 {
-            let note = format!("only the first server of {route} is taken over.");
+            let note = format!("only the first server of {route} is converted.");
             report.note(note).about(self.domain);
         }
         if route.set_by == "relayhost" {
@@ -241,7 +241,7 @@ impl<'a> Delivery<'a> {
             _ => (required, "require TLS; add `pin` to accept only one key"),
         };
         let note = format!(
-            "{}_tls_security_level = {level} is not taken over: the nodes {instead}.",
+            "{}_tls_security_level = {level} is not converted: the nodes {instead}.",
             self.client()
         );
         report.note(note).about(self.domain);

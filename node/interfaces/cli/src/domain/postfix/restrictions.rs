@@ -152,12 +152,12 @@ fn report_not_followed(
         let (list, word, shown) = (step.list, step.word.as_str(), step.shown());
         if word == VERIFY && !checks.is_verified {
             report.note(format!(
-                "{list}: {shown} is not taken over, because some mail passes without it. Add recipients = \"verify\" \
+                "{list}: {shown} is not converted, because some mail passes without it. Add recipients = \"verify\" \
                  where the primary knows all addresses."
             ));
         } else if table::reroutes(&step.argument, postfix.tables) {
             report.problem(format!(
-                "{list}: {shown} is not taken over: {}.",
+                "{list}: {shown} is not converted: {}.",
                 table::REROUTES
             ));
         } else if word != VERIFY && !FOLLOWED.contains(&word) && !FOR_TRUSTED.contains(&word) {

@@ -57,7 +57,7 @@ impl Treatment {
             Self::Unknown => "it is unknown, so check whether Postfix accepts or routes mail by it",
             Self::Note(advice) | Self::Problem(advice) => advice,
         };
-        let text = format!("{setting} is not taken over: {advice}.");
+        let text = format!("{setting} is not converted: {advice}.");
         report.add(text, !matches!(self, Self::Note(_)));
     }
 }

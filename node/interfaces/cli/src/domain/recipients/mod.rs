@@ -36,21 +36,21 @@ pub(crate) struct Recipients {
     /// Names or addresses to remove from the list
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     remove: Vec<String>,
-    /// Add the domain's addresses from a file: an export of Microsoft 365 or Google, a spreadsheet (.xlsx or
-    /// CSV), cPanel's files, a map of Postfix, aliases, LDIF, or one name a line; - for standard input
+    /// Add the domain's addresses from a file: an export of Microsoft 365 or Google, a spreadsheet (.xlsx or CSV),
+    /// cPanel's files, a map of Postfix, aliases, LDIF, or one name per line; - for standard input
     #[arg(long, value_name = "FILE")]
     import: Option<PathBuf>,
-    /// Forget the list as it was, before anything is added
+    /// Clear the list before anything is added
     #[arg(long)]
     clear: bool,
     /// Reject mail for the names that the list loses or has lost. Without this, a list that loses most of its
     /// names at once keeps accepting them
     #[arg(long)]
     confirm_removal: bool,
-    /// List the lost names that are still accepted
+    /// List the lost names: those that went when the list lost most of its names at once, and are still accepted
     #[arg(long, conflicts_with_all = ["add", "remove", "import", "clear", "confirm_removal"])]
     lost: bool,
-    /// Only say what would change
+    /// Only show what would change
     #[arg(long)]
     dry_run: bool,
 }
@@ -254,7 +254,7 @@ async fn change(
         let emptied = match (asked.clear, added) {
             (false, _) => "",
             (true, 0) => {
-                "The list was emptied: while it is empty, mail for every recipient is taken. "
+                "The list was emptied: while it is empty, mail for every recipient is accepted. "
             }
             (true, _) => "The list was emptied first. ",
         };
@@ -285,7 +285,7 @@ async fn warn_about_list(client: &mut Client, domain: &str, is_import: bool) {
     let policy = shown.into_inner().policy.unwrap_or_default();
     if !policy.listed_only() && !policy.verify() {
         eprintln!(
-            "The list has no effect yet: mail for any recipient is taken. To take mail only for those \
+            "The list has no effect yet: mail for any recipient is accepted. To accept mail only for those \
              listed: holdfast domain set {domain} --recipients listed --unlisted defer"
         );
     } else if policy.listed_only() && !policy.defer_unlisted() && is_import {
@@ -317,7 +317,8 @@ pub(crate) fn read(file: &Path, domain: &str, failed: &str) -> Result<RecipientF
         Failure::new(failed, format!("{}: {why}", file.display()))
             .exit(Exit::Refused)
             .fix(format!(
-                "name a file with addresses of {domain}, or with one name a line; to empty the list, use --clear alone"
+                "name a file with addresses of {domain}, or with one name per line; to empty the list, use --clear \
+                 alone"
             ))
     })
 }

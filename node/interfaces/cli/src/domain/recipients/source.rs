@@ -24,7 +24,8 @@ const EXAMPLES: &str = r#"Examples:
 pub(crate) struct Source {
     /// The domain
     pub(crate) name: String,
-    /// https://…, ldaps://HOST/BASE, or ldap://HOST/BASE with StartTLS; it replaces the whole source, and is fetched at once
+    /// https://…, ldaps://HOST/BASE, or ldap://HOST/BASE with StartTLS; it replaces the whole source, and is fetched
+    /// immediately
     pub(crate) url: Option<String>,
     /// A DN for LDAP, a user for HTTP, or the client's ID for --token-url
     #[arg(long, value_name = "NAME", requires_all = ["url", "secret_file"])]
@@ -47,25 +48,25 @@ pub(crate) struct Source {
     /// Trust the authorities in this PEM file instead of the public ones
     #[arg(long, value_name = "FILE", requires = "url", conflicts_with = "pin")]
     authority: Option<PathBuf>,
-    /// Show the server this certificate: PEM files that have it and its key
+    /// Present this client certificate: PEM files with the certificate and its key
     #[arg(long, value_name = "FILE", requires = "url")]
     client_certificate: Vec<PathBuf>,
     /// If the URL's server fails, ask this one for the same list; up to three times
     #[arg(long, value_name = "HOST[:PORT]", requires = "url")]
     next_server: Vec<String>,
-    /// The server may have a private address
+    /// Allow the server to have a private address
     #[arg(long, requires = "url")]
     private: bool,
     /// LDAP without TLS
     #[arg(long, requires = "private")]
     plain: bool,
-    /// Its answers are the whole list, also if something in them can mean more; other names get 550
+    /// Treat its answers as the complete list, even if they hint at more pages; other names get 550
     #[arg(long, requires = "url")]
     whole: bool,
     /// Fetch the list now
     #[arg(long)]
     fetch: bool,
-    /// This fetch may remove most names
+    /// Allow this fetch to remove most names
     #[arg(long, requires = "fetch")]
     confirm_removal: bool,
     /// Stop fetching; the list stays
@@ -129,7 +130,7 @@ pub(crate) async fn run(
     let value = json!({"name": domain, "source": shown.source.as_ref().map(as_json)});
     let text = match &shown.source {
         Some(source) => output::plain(&sentence(source, Now(shown.now_ms))),
-        None => format!("{domain} has no source: people keep its list of recipients."),
+        None => format!("{domain} has no source: its list of recipients is maintained by hand."),
     };
     output.result("domain-source/v1", &value, &text)?;
     let is_wrong = shown.source.is_some_and(|source| !source.error.is_empty());
@@ -183,7 +184,7 @@ fn sentence(source: &wire::Source, now: Now) -> String {
         ("", 0) => "They were not fetched yet.".to_owned(),
         ("", at) => format!("The last fetch was {} ago.", now.age(at)),
         (why, _) => format!(
-            "The last fetch failed: {why}. No name was removed, and no recipient is rejected for good."
+            "The last fetch failed: {why}. No name was removed, and no recipient is rejected permanently."
         ),
     };
     let whole = if source.whole {

@@ -12,10 +12,10 @@ use crate::output::{self, Now, Output};
 pub(crate) struct VerifyCache {
     /// The domain
     pub(crate) name: String,
-    /// Forget what the primary said of these, so that it is asked again
+    /// Clear the cached answers for these recipients, so that the primary is asked again
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     forget: Vec<String>,
-    /// Forget all of it
+    /// Clear the whole cache
     #[arg(long, conflicts_with = "forget")]
     flush: bool,
 }

@@ -82,7 +82,7 @@ impl Screen {
             lines.push(Line::styled(line, bold(health)));
         }
         if let Some(error) = &self.error {
-            let text = output::plain(&format!("No answer, so this is old: {error}"));
+            let text = output::plain(&format!("No answer, so this is out of date: {error}"));
             for line in output::wrapped(&text, width) {
                 lines.push(Line::styled(line, bold(Color::Yellow)));
             }
@@ -323,7 +323,10 @@ customer2.example     159  21 MB   2h14m  n2    2s  451 4.7.1 come back 2J in fâ
         screen.show(Err("no node answers".to_owned()));
         screen.toggle_pause();
         let rows = drawn(&screen, 80, 24);
-        assert_eq!(rows[2], "No answer, so this is old: no node answers");
+        assert_eq!(
+            rows[2],
+            "No answer, so this is out of date: no node answers"
+        );
         assert!(rows.iter().any(|row| row == "No mail is queued."));
         assert!(rows[23].ends_with("PAUSED  12:34:56 UTC"), "{}", rows[23]);
     }
