@@ -16,15 +16,15 @@ impl Error {
                 return format!("{why}; nothing was changed, try again").into();
             }
             (Some(Fix::LookFirst), _) => {
-                return format!("{why}; it may still happen: look before trying again").into();
+                return format!("{why}; it may still happen: check before trying again").into();
             }
             (Some(Fix::AllowPrivate), _) => {
                 return format!("{why}; an operator can allow that with --private-addresses allow")
                     .into();
             }
             (Some(Fix::Advice(fix) | Fix::Operator(fix)), _) => fix,
-            (Some(Fix::AwaitStart), _) => "look whether it has gone on: holdfast status",
-            (Some(Fix::RepeatToFinish), _) => "type the same command again",
+            (Some(Fix::AwaitStart), _) => "check whether it has continued: holdfast status",
+            (Some(Fix::RepeatToFinish), _) => "run the same command again",
             (Some(Fix::ExpireNow), _) => "if that mail should expire, add --expire-now",
             (Some(Fix::ConfirmRemoval), _) => {
                 "check the export; if the names should go, add --confirm-removal"
@@ -33,7 +33,7 @@ impl Error {
                 "if that is not the domain's owner, cancel the order: holdfast domain remove {name}"
             ),
             (Some(Fix::KeepFinishedMail), _) => {
-                "holdfast cluster finalize-upgrade; until then, `holdfast mail trace` tells what became of mail"
+                "holdfast cluster finalize-upgrade; until then, `holdfast mail trace` shows what happened to mail"
             }
         };
         Advised::new(why, fix)

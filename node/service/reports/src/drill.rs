@@ -101,14 +101,14 @@ fn of_schedule(cluster: &Cluster, name: String, schedule: stored::DrillSchedule)
 pub fn plan(drill: &Drill, time: &str) -> String {
     let nodes = drill.nodes.join(", ");
     let what = match drill.kind.as_str() {
-        "primary-outage" => "The primary of the canaries is down".to_owned(),
+        "primary-outage" => "The primary of the test messages is down".to_owned(),
         "disk-full" => format!("The disk of {nodes} counts as full"),
-        "node-blocked" => format!("The primary of the canaries refuses {nodes}"),
+        "node-blocked" => format!("The primary of the test messages refuses {nodes}"),
         "partition" => format!("{nodes} cut off from the other nodes"),
         _ => format!("{nodes} cut off from nodes and senders"),
     };
     format!(
-        "{what} for {time}, with {} canaries per second. {} runs the drill.",
+        "{what} for {time}, with {} test messages per second. {} runs the drill.",
         drill.rate, drill.conductor
     )
 }
@@ -122,13 +122,13 @@ pub fn figures(report: &DrillReport) -> Vec<(&'static str, String)> {
     };
     time("new leader after", report.leader_ms);
     time(
-        "longest time without an accepted canary",
+        "longest time without an accepted test message",
         report.accept_gap_ms,
     );
     time("delivery by another node after", report.takeover_ms);
     time("queue empty after", report.drain_ms);
     figures.push((
-        "canaries",
+        "test messages",
         format!(
             "{} sent, {} accepted, {} delivered, {} lost, {} delivered twice",
             report.sent, report.accepted, report.delivered, report.lost, report.doubled

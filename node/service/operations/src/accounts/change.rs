@@ -120,7 +120,7 @@ pub async fn hashed(
     given: String,
 ) -> Result<(String, String), Error> {
     if !given.is_empty() && !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&given.len()) {
-        let why = format!("a password has {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} letters");
+        let why = format!("a password has {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} characters");
         return Err(Error::wrong(why));
     }
     let generated = if given.is_empty() {

@@ -60,12 +60,12 @@ impl Departure {
                         continue;
                     }
                     let mut says = vec![format!(
-                        "{}: the links to inboxes that {} has made have ended.",
+                        "{}: the sign-in links that {} created are revoked.",
                         domain.to_unicode(),
                         self.name
                     )];
                     if query::automatic_links(view, domain)?.after.is_some() {
-                        says.push("Automatic links stay on.".to_owned());
+                        says.push("Automatic sign-in links stay on.".to_owned());
                     }
                     if query::people_feeder(view, domain)?.is_some() {
                         says.push("The directory still updates the people.".to_owned());
@@ -107,7 +107,7 @@ fn lost_rights(old: &Account, new: &Account) -> Vec<String> {
     }
     if old.may_read && !new.may_read {
         says.push(format!(
-            "{name} can no longer read mail, make links to inboxes, or fetch mail."
+            "{name} can no longer read mail, create sign-in links for inboxes, or fetch mail."
         ));
     }
     says

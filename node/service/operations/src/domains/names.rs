@@ -109,12 +109,12 @@ pub(super) async fn checked_primary(
     if leads_to_us(cluster, domain, named).await {
         return Err(Error::wrong(if by_mx {
             format!(
-                "the MX records of {domain} name no server before our nodes, present or former: mail would go \
-                 round in a loop, or to a stranger. Give the customer's own server the smallest number"
+                "the MX records of {domain} name no server before our nodes, present or former: mail would \
+                 loop, or go to a stranger. Give the customer's own server the smallest number"
             )
         } else {
             format!(
-                "{} is a node of this cluster: mail would go round in a loop. Name the customer's own server",
+                "{} is a node of this cluster: mail would loop. Name the customer's own server",
                 primary_text(&primary)
             )
         }));

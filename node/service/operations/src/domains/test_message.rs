@@ -97,7 +97,7 @@ pub fn send<'a>(
             }
             if own.outcome == Outcome::Refused {
                 let reply = format!(
-                    "it takes strangers' mail, but not what your own people write here: {}",
+                    "it accepts mail from outside, but not what your own users write here: {}",
                     own.reply
                 );
                 tested = Tested { reply, ..own };
@@ -221,7 +221,7 @@ fn text(
             format!("postmaster@{host}"),
         ),
         Writer::Internal => (
-            "Test of mail that your people write in an outage",
+            "Test of mail that your users write in an outage",
             to.to_string(),
         ),
     };

@@ -204,19 +204,21 @@ impl Coordinator {
             // Some canaries were delivered.
             if accepted >= WARM_UP_CANARIES && queued.messages < accepted as u64 {
                 self.note_event(format!(
-                    "{accepted} canaries were accepted, and they arrive"
+                    "{accepted} test messages were accepted, and they are arriving"
                 ));
                 self.receipts().await;
                 return match self.blocked_node() {
-                    Some(node) if self.holder() != Some(node) => {
-                        Err(format!("{} does not deliver the canaries", self.name(node)))
-                    }
+                    Some(node) if self.holder() != Some(node) => Err(format!(
+                        "{} does not deliver the test messages",
+                        self.name(node)
+                    )),
                     _ => Ok(()),
                 };
             }
             if Instant::now() >= deadline {
                 return Err(format!(
-                    "{accepted} canaries were accepted within {} s, and {} of them are still queued: this is a real failure",
+                    "{accepted} test messages were accepted within {} s, and {} of them are still queued: this is a \
+                     real failure",
                     WARM_UP_TIME_MAX.as_secs(),
                     queued.messages
                 ));
@@ -277,9 +279,11 @@ impl Coordinator {
         let names: Vec<&str> = lost.iter().map(|(_, name)| name.as_str()).collect();
         let names = names.join(", ");
         match self.timeline.kind {
-            DrillKind::PrimaryOutage => "the canaries' server is down".to_owned(),
+            DrillKind::PrimaryOutage => "the test messages' server is down".to_owned(),
             DrillKind::DiskFull => format!("{names}: its disk counts as full"),
-            DrillKind::NodeBlocked => format!("{names}: on the blocklist of the canaries' server"),
+            DrillKind::NodeBlocked => {
+                format!("{names}: on the blocklist of the test messages' server")
+            }
             DrillKind::Partition => {
                 format!("{names}: cut off from the other nodes, not from senders")
             }
@@ -334,7 +338,7 @@ impl Coordinator {
 
     fn note_takeover(&mut self, node: NodeId) {
         self.timeline.taken_over = Some(self.elapsed());
-        self.note_event(format!("{} delivers canaries", self.name(node)));
+        self.note_event(format!("{} delivers test messages", self.name(node)));
     }
 
     async fn heal(&mut self) {

@@ -53,7 +53,7 @@ pub fn make<'a>(
     Box::pin(async move {
         let reports = cluster.fresh_reports(None).await;
         if let Some(link) = holdfast_cluster::faulty_links(&reports).first() {
-            let why = format!("{link}: with a bad link, a drill would risk the quorum");
+            let why = format!("{link}: with a bad network link, a drill would risk the quorum");
             return Err(Error::conflict(why).operator_fix(link.fix()));
         }
         let leader = cluster.leader();
@@ -117,7 +117,7 @@ pub fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<(), Err
         return Err(Error::wrong(why).operator_fix(fix));
     }
     if !(1..=DRILL_RATE_MAX).contains(&request.rate) {
-        let why = format!("a drill sends 1 to {DRILL_RATE_MAX} canaries a second");
+        let why = format!("a drill sends 1 to {DRILL_RATE_MAX} test messages per second");
         let fix = format!("--rate 5, or another number up to {DRILL_RATE_MAX}");
         return Err(Error::wrong(why).operator_fix(fix));
     }
@@ -153,7 +153,7 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
     let unplaced = nodes.iter().find(|node| node.region == UNKNOWN_REGION);
     if let Some(Candidate { name, .. }) = unplaced.filter(|_| takes_region(request.kind)) {
         let why = format!("no region is set for {name}, so it is not known what fails together");
-        let fix = "set `region` in the file of each node, or rehearse the loss of a node: holdfast drill run";
+        let fix = "set `region` in each node's configuration file, or rehearse the loss of a node: holdfast drill run";
         return Err(Error::conflict(why).operator_fix(fix));
     }
     let failing = failing(nodes, me, request)?;
@@ -165,7 +165,7 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
     let left = left.count();
     if left < quorum && cuts_off(request.kind) {
         let why = format!(
-            "of {voters} voters {left} would be left and {quorum} are needed: no mail would be taken while the \
+            "of {voters} voters {left} would be left and {quorum} are needed: no mail would be accepted while the \
              drill lasts"
         );
         let fix = if voters < 3 {
@@ -181,7 +181,7 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
         .filter(|node| !failing.contains(&node.id))
         .min_by_key(|node| (node.id != me, !node.voter, node.id));
     let Some(coordinator) = coordinator else {
-        let why = "no node would be left to take mail, or to end the drill";
+        let why = "no node would be left to accept mail, or to end the drill";
         return Err(Error::conflict(why).operator_fix(WITHOUT_A_SPARE));
     };
     Ok(DrillPlan {

@@ -141,7 +141,7 @@ fn verdict(
     let failed = |why: String| (DrillVerdict::Failed, why);
     if lost > 0 {
         return failed(format!(
-            "{lost} canaries were acknowledged and did not arrive"
+            "{lost} test messages were acknowledged and did not arrive"
         ));
     }
     if let Some(why) = &timeline.stopped {
@@ -165,34 +165,37 @@ fn verdict(
         }
         // No connection breaks in this kind of drill, so a duplicate is a fault.
         if doubled > 0 {
-            return failed(format!("{doubled} canaries arrived twice"));
+            return failed(format!("{doubled} test messages were delivered twice"));
         }
     }
     if timeline.leader_failed && timeline.led.is_none() {
         return failed(format!(
-            "no other node came to lead within {} s; an election over long lines may take longer than that",
+            "no other node became leader within {} s; an election over long-distance links may take longer than that",
             lasted / 1000
         ));
     }
     if refused > 0 {
         return failed(format!(
-            "no node accepted {refused} of the canaries, even afterwards"
+            "no node accepted {refused} of the test messages, even afterwards"
         ));
     }
     if timeline.queued > 0 {
-        return failed(format!("{} canaries are still queued", timeline.queued));
+        return failed(format!(
+            "{} test messages are still queued",
+            timeline.queued
+        ));
     }
     if unknown > 0 {
         let silent = timeline.silent.join(", ");
         let why = format!(
-            "{unknown} canaries may have gone through {silent}, which does not answer or was started again"
+            "{unknown} test messages may have gone through {silent}, which does not answer or was started again"
         );
         return (DrillVerdict::Unknown, why);
     }
     let why = match doubled {
-        0 => "every canary arrived, once".to_owned(),
+        0 => "every test message arrived, once".to_owned(),
         _ => format!(
-            "every canary arrived, {doubled} of them twice: they were under way when the failure began"
+            "every test message arrived, {doubled} of them twice: they were under way when the failure began"
         ),
     };
     (DrillVerdict::Passed, why)
@@ -314,7 +317,7 @@ mod tests {
     fn a_refused_node_must_say_so_and_another_one_must_deliver_each_canary_once() {
         let twice = [all(), vec![(7, 9_000)]].concat();
         for (was_refused, taken_over, receipts, why) in [
-            (true, Some(3_200), all(), "every canary arrived, once"),
+            (true, Some(3_200), all(), "every test message arrived, once"),
             (
                 false,
                 Some(3_200),
@@ -322,7 +325,12 @@ mod tests {
                 "the node did not report a refusal",
             ),
             (true, None, all(), "no other node delivered within 4 s"),
-            (true, Some(3_200), twice, "1 canaries arrived twice"),
+            (
+                true,
+                Some(3_200),
+                twice,
+                "1 test messages were delivered twice",
+            ),
         ] {
             let timeline = Timeline {
                 kind: DrillKind::NodeBlocked,
@@ -351,7 +359,9 @@ mod tests {
         refused.send();
         let report = refused.report(&all(), &timeline());
         assert!(
-            report.why.starts_with("no node accepted 1 of the canaries"),
+            report
+                .why
+                .starts_with("no node accepted 1 of the test messages"),
             "{}",
             report.why
         );

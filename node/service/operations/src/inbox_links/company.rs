@@ -18,7 +18,7 @@ use crate::audit::{commit, deadline};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Closed {
     #[error(
-        "Your address is not in your company's list of people. Your administrator can add it as your address at work; an alias is not enough."
+        "Your address is not in your company's list of people. Your administrator can add it as your work address; an alias is not enough."
     )]
     NotListed,
     #[error("Your administrator has closed this inbox.")]

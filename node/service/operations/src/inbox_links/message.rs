@@ -130,9 +130,10 @@ impl Mailer<'_> {
 
     fn text(&self, name: &str) -> Result<(Text, Option<Link>), Error> {
         let why = match self.occasion {
-            Occasion::Administrator => "Your administrator has sent you this link.",
+            Occasion::Administrator => "Your administrator has sent you this sign-in link.",
             Occasion::Request => {
-                "This link was requested at the inbox sign-in. If that was not you, do nothing: it ends within a day."
+                "This link was requested at the inbox sign-in. If that was not you, do nothing: it expires within a \
+                 day."
             }
             Occasion::ServerDown => {
                 "We cannot reach the server now. Your administrator has asked us to send you this link in that case."
@@ -162,14 +163,14 @@ impl Text {
             "While your company's mail server is down, you can read and answer your mail at {domain} here."
         );
         let care =
-            format!("{why} It works in one browser, and needs no password. Do not pass it on.");
+            format!("{why} It works in one browser, and needs no password. Do not forward it.");
         let sign_in_url = sign_in_url(portal_url);
         Self {
             subject: format!("Your inbox at {domain}, for when its mail server is down"),
             paragraphs: vec![
                 purpose.into(),
                 linked(
-                    "Open your inbox, and enter your address at work: ",
+                    "Open your inbox, and enter your work address: ",
                     format!("{sign_in_url}?code={}", link.code),
                 ),
                 care.into(),
@@ -181,7 +182,7 @@ impl Text {
     fn of_return(domain: &Domain) -> Self {
         let domain = domain.to_unicode();
         let paragraphs = [
-            format!("The mail server of {domain} answers again. Please use your usual mail program."),
+            format!("The mail server of {domain} is working again. Please use your usual mail program."),
             "We deliver the mail that arrived in the meantime to your usual mailbox, with a copy of what you wrote."
                 .to_owned(),
             "Keep the message with your link for a day, in case the server fails again.".to_owned(),

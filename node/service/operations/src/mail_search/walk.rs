@@ -305,7 +305,7 @@ impl Walk {
                 seq,
                 message: pending.about,
                 attempts: 0,
-                last_reply: "bounced: its sender gets a notification".to_owned(),
+                last_reply: "bounced: its sender is notified".to_owned(),
                 next_at: pending.not_before,
                 expires_at: pending.not_before,
             };

@@ -36,7 +36,7 @@ pub fn dry_run(
                 would_drain(cluster, node, &cluster.fresh_reports(Some(node)).await)?
             }
             (false, false) => format!("{name} is not drained"),
-            (false, true) => format!("{name} would take mail again, and its share of the work"),
+            (false, true) => format!("{name} would accept mail again, and its share of the work"),
         })
     })
 }
@@ -57,7 +57,7 @@ pub fn set<'a>(
             return Ok(());
         }
         if cluster.is_cut_off() {
-            let why = "this node has a bad link with the leader, and can change nothing";
+            let why = "this node has a bad network link to the leader, and can change nothing";
             let fix = "repeat this at a node that `holdfast status` does not call cut off";
             return Err(Error::conflict(why).operator_fix(fix));
         }
@@ -188,7 +188,7 @@ fn waiting(duties: &Duties) -> String {
         count => left.push(format!("to finish delivering for {count} domains")),
     }
     if duties.sends_bounces {
-        left.push("to hand over the sending of notifications".to_owned());
+        left.push("to hand over the sending of DSNs".to_owned());
     }
     format!("waiting {}", left.join(", "))
 }

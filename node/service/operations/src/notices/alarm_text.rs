@@ -35,8 +35,8 @@ pub(super) fn paragraphs(event: &Event) -> Vec<String> {
     let last = if is_over {
         "`holdfast events` lists what else is wrong."
     } else {
-        "`holdfast status` says whether the cluster can lose another node. You get a reminder each week, and a notice \
-         at the end."
+        "`holdfast status` says whether the cluster can tolerate another node failure. You get a reminder each week, \
+         and a notice at the end."
     };
     event
         .alarms

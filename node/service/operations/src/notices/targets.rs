@@ -330,7 +330,8 @@ fn mailbox(text: &str, owner: Option<&Domain>) -> Result<String, String> {
     let address = address.to_string();
     if !address.is_ascii() {
         return Err(
-            "the part before the @ must be in ASCII, because many servers take no other".to_owned(),
+            "the part before the @ must be in ASCII, because many servers accept nothing else"
+                .to_owned(),
         );
     }
     Ok(address)

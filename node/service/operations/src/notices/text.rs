@@ -82,7 +82,7 @@ pub(crate) fn subject(event: &Event) -> String {
             count(event.undelivered, "message")
         ),
         EventKind::ServerRefuses if event.refused > 0 => {
-            format!("The mail server of {name} refuses mail of many proven senders")
+            format!("The mail server of {name} refuses mail of many authenticated senders")
         }
         EventKind::ServerRefuses => format!("The mail server of {name} refuses the backup servers"),
         EventKind::DeliveryStalled => format!("Queued mail of {name} is not being delivered"),
@@ -100,12 +100,12 @@ pub(crate) fn subject(event: &Event) -> String {
         }
         EventKind::ServerChanged => format!("The mail of {name} goes to another server now"),
         EventKind::ServerMoved => format!("Queued mail of {name} may go to the wrong server"),
-        EventKind::ColleagueJoined => format!("A colleague has got an account for {name}"),
+        EventKind::ColleagueJoined => format!("A colleague now has an account for {name}"),
         EventKind::IssuerChosen => format!("Single sign-on was turned on for {name}"),
         EventKind::IssuerRemoved => format!("Single sign-on was turned off for {name}"),
         EventKind::IssuerFailed => format!("Single sign-on for {name} does not work"),
         EventKind::IssuerUnused => format!("Please test single sign-on for {name}"),
-        EventKind::AddressesWait => format!("People of {name} get no link to their inbox"),
+        EventKind::AddressesWait => format!("Users of {name} get no sign-in link for their inbox"),
         EventKind::FeedFailed => format!("The list of people of {name} is not up to date"),
         EventKind::AlarmRaised => alarm_text::subject("fault", &event.alarms),
         EventKind::AlarmReminder => alarm_text::subject("reminder", &event.alarms),
@@ -163,20 +163,20 @@ fn paragraphs(event: &Event) -> Vec<String> {
         }
         EventKind::QuotaFull => format!("New mail is rejected. {queued}"),
         EventKind::MailExpiring => format!(
-            "At least {} will expire unless the server takes mail, the first at {to}.",
+            "At least {} will expire unless the server accepts mail, the first at {to}.",
             count(event.queued, "message")
         ),
         EventKind::MailUndelivered => {
             let refused = event.undelivered.saturating_sub(event.expired);
-            let causes = [(event.expired, "expired"), (refused, "refused for good")]
+            let causes = [(event.expired, "expired"), (refused, "refused permanently")]
                 .into_iter()
                 .filter(|it| it.0 > 0);
             let causes: Vec<String> = causes
                 .map(|(number, how)| format!("{} {how}", count(number, "message")))
                 .collect();
             format!(
-                "Since {from}: {}. The portal lists this mail, says whether its senders were told, and can deliver it \
-                 again for some days.",
+                "Since {from}: {}. The portal lists this mail, says whether its senders were notified, and can deliver \
+                 it again for some days.",
                 causes.join(", ")
             )
         }
@@ -184,7 +184,8 @@ fn paragraphs(event: &Event) -> Vec<String> {
             let senders = match event.refused_senders {
                 0 => String::new(),
                 refused => format!(
-                    " Since {from}, among senders that SPF or DKIM has proven, it has refused mail of {}, and accepted mail of {}.",
+                    " Since {from}, among senders that SPF or DKIM has authenticated, it has refused mail of {}, and \
+                     accepted mail of {}.",
                     count(refused, "domain"),
                     grouped(event.accepted_senders)
                 ),
@@ -202,12 +203,12 @@ fn paragraphs(event: &Event) -> Vec<String> {
             format!("Since {from}, mail may not be kept safe while the mail server is down.")
         }
         EventKind::SourceFailed => format!(
-            "The list could not be fetched since {from}. The old list stays, and no recipient is rejected for good."
+            "The list could not be fetched since {from}. The old list stays, and no recipient is rejected permanently."
         ),
         EventKind::Protected => "Mail is kept safe again while the mail server is down.".to_owned(),
         EventKind::DeliveryPaused | EventKind::PauseReminder => format!(
             "Delivery has been paused since {from}. {queued} Delivery begins again at {to}. In the portal, you can end the \
-             pause now, or prolong it."
+             pause now, or extend it."
         ),
         EventKind::DeliveryResumed => {
             format!("The pause from {from} has ended at {to}. Queued mail is delivered now.")
@@ -234,8 +235,8 @@ fn paragraphs(event: &Event) -> Vec<String> {
             "{account} has used an invitation at {from}. If you did not expect this, remove the account in the portal."
         ),
         EventKind::IssuerChosen => format!(
-            "The account {account} has chosen the sign-in service {} at {from}. That service can open the inboxes of \
-             your people. If you did not expect this, turn it off in the portal or tell your provider at once, and have \
+            "The account {account} has chosen the sign-in service {} at {from}. That service can open your users' \
+             inboxes. If you did not expect this, turn it off in the portal or tell your provider at once, and have \
              the account's password changed.",
             plain(&event.reason)
         ),
@@ -245,7 +246,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
             plain(&event.reason)
         ),
         EventKind::IssuerFailed => format!(
-            "Our check of your sign-in service has failed since {from}. In an outage, your people could not open their \
+            "Our check of your sign-in service has failed since {from}. In an outage, your users could not open their \
              inboxes with it."
         ),
         EventKind::IssuerUnused => format!(
@@ -254,14 +255,16 @@ fn paragraphs(event: &Event) -> Vec<String> {
         ),
         EventKind::AddressesWait => addresses_wait(event.people),
         EventKind::FeedFailed => {
-            "Your directory does not update your people. New ones get no link, and those who have left may keep theirs."
+            "Your directory is not updating your users. New ones get no sign-in link, and those who have left may keep \
+             theirs."
                 .to_owned()
         }
         EventKind::AlarmRaised | EventKind::AlarmReminder | EventKind::AlarmCleared => {
             return alarm_text::paragraphs(event);
         }
         EventKind::Confirm => format!(
-            "This address is to be told when something is wrong with the mail of {}. If you do not want that, do nothing.",
+            "This address will be notified when something is wrong with the mail of {}. If you do not want that, do \
+             nothing.",
             about(event)
         ),
         EventKind::Test | EventKind::Unspecified => {

@@ -114,7 +114,7 @@ pub(super) fn fed(
         ))),
         None if loses_most(missing, before) && missing as u64 > may_remove => Some(Shortfall {
             why: format!(
-                "the directory lacks {} of your {} people, so no person was removed",
+                "the directory lacks {} of your {} users, so no person was removed",
                 grouped(missing as u64),
                 grouped(before.0.len() as u64)
             ),

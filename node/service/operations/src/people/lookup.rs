@@ -57,7 +57,7 @@ impl Roster {
                 Some([mailbox]) => addresses.push_str(mailbox),
                 Some(_) => {
                     return Err(Error::wrong(format!(
-                        "several people are called {:.80}. Type the address instead",
+                        "several people are called {:.80}. Enter the address instead",
                         shown(entry)
                     )));
                 }

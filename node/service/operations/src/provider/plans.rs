@@ -75,7 +75,7 @@ fn check(name: &str, change: &PlanChange, known: Option<&Plan>) -> Result<(), Er
     let is_beyond = |number: Option<u64>, max| number.is_some_and(|number| number > max);
     if is_beyond(change.price, PRICE_MAX) || is_beyond(change.step_price, PRICE_MAX) {
         return Err(Error::wrong(format!(
-            "a price is at most {PRICE_MAX} of the smallest coins"
+            "a price is at most {PRICE_MAX} in the currency's minor unit"
         )));
     }
     if is_beyond(change.quota_bytes, QUOTA_BYTES_MAX)

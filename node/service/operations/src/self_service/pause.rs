@@ -12,7 +12,7 @@ impl DomainActor<'_> {
     /// Pauses delivery for `time` from now. If a pause is running, this replaces its end.
     pub async fn pause(&self, time: Duration) -> Result<(), Error> {
         if !(PAUSE_MIN..=PAUSE_MAX).contains(&time) {
-            let why = "a pause lasts between a minute and 7 days, and can be prolonged";
+            let why = "a pause lasts between a minute and 7 days, and can be extended";
             return Err(Error::wrong(why));
         }
         let domain = self.domain.clone();

@@ -30,7 +30,7 @@ pub(super) fn judge(evidence: &Evidence) -> Check {
         findings.push(finding(
             missing,
             what,
-            "Make a key, and add its record to your DNS.",
+            "Create a key, and add its record to your DNS.",
         ));
     }
     findings.push(spf(evidence, missing));
@@ -146,7 +146,7 @@ fn policy(policy: Result<Option<Request>, DnsFailed>) -> Finding {
             );
         }
     };
-    let what = format!("Your DMARC record asks {asks} mail that is not proven to be yours.");
+    let what = format!("Your DMARC record asks {asks} mail that is not authenticated as yours.");
     finding(Weight::Good, &what, "")
 }
 

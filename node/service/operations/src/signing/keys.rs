@@ -98,11 +98,13 @@ fn sentence(state: KeyState, next: Option<Timestamp>, now: Timestamp) -> Sentenc
         }
         (KeyState::Active, _) => "This key signs your mail. Keep its record in your DNS.".into(),
         (KeyState::Retired, Some(at)) if at > now => {
-            Sentence::from("This key signs no more. Keep its record until ")
+            Sentence::from("This key is no longer used for signing. Keep its record until ")
                 + at
                 + ", for mail that is still on its way."
         }
-        (KeyState::Retired, _) => "This key signs no more. You may remove its record.".into(),
+        (KeyState::Retired, _) => {
+            "This key is no longer used for signing. You may remove its record.".into()
+        }
     }
 }
 

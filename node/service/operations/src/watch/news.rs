@@ -16,7 +16,7 @@ use super::{Change, changes, outage_events};
 use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem, stall};
 
 const GIVE_INBOXES: &str =
-    "Your people can read and answer their mail meanwhile. Give them their inboxes in the portal.";
+    "Your users can read and answer their mail meanwhile. Give them their inboxes in the portal.";
 
 /// A problem must last this long before it is announced.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
@@ -239,7 +239,7 @@ fn of_problem(
     match &problem.kind {
         Kind::SourceFailed { why } if query::people_feeder(view, domain)?.is_some() => {
             event.reason.clone_from(why);
-            event.fix += " Until then, people who leave keep their links.";
+            event.fix += " Until then, users who leave keep their sign-in links.";
         }
         Kind::Unprotected { why, .. }
         | Kind::SourceFailed { why }

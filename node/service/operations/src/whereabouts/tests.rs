@@ -54,7 +54,7 @@ fn the_sentence_follows_the_message_and_tells_a_sender_nothing_of_another_custom
         assert!(!recipients(state, id)[0].is_reply_for_sender());
         assert_eq!(
             text(state, id, Reader::Sender),
-            "Queued for 6 minutes, because the recipient's server has not taken it yet."
+            "Queued for 6 minutes, because the recipient's server has not accepted it yet."
         );
     };
     let dispose = |how| Command::Dispose {
@@ -98,7 +98,7 @@ fn the_sentence_follows_the_message_and_tells_a_sender_nothing_of_another_custom
     state.pass(MINUTE);
     let said = text(&state, id, Reader::Customer);
     assert!(
-        said.starts_with("Discarded 1 minute ago by olga. The sender was not told."),
+        said.starts_with("Discarded 1 minute ago by olga. The sender was not notified."),
         "{said}"
     );
     assert_eq!(text(&state, id, Reader::Sender), "Not delivered.");
@@ -177,7 +177,7 @@ fn a_doubt_a_missing_session_and_damage_have_their_own_sentences() {
         &state,
         "the connection broke before your server confirmed the message.",
     );
-    expect(&state, "It may arrive twice.");
+    expect(&state, "It may be delivered twice.");
     let change = PolicyChange {
         signed_in_only: Some(true),
         ..PolicyChange::default()
@@ -229,15 +229,15 @@ fn an_open_round_says_that_another_node_tries() {
 fn replies_and_errors_become_plain_words() {
     const CASES: &str = "\
 no connection to 192.0.2.1:25: Connection refused (os error 111); mail is kept | refuses connections
-192.0.2.1:25: the primary takes no mail now: 421 backend: connection refused | answers, but takes no mail
+192.0.2.1:25: the primary takes no mail now: 421 backend: connection refused | answers, but accepts no mail
 no address of mx.example is known: request timed out; mail is kept | cannot be found in the DNS
 the connection was lost while waiting for the answer to RCPT: it was closed or reset | drops the connection
 5.1.2 there is no domain far.example | cannot be found in the DNS
-5.3.4 the message has 9 bytes, the primary takes 8; not sent | takes no message of this size
-552 5.3.4 message too big | takes no message of this size
+5.3.4 the message has 9 bytes, the primary takes 8; not sent | accepts no message of this size
+552 5.3.4 message too big | accepts no message of this size
 554 5.7.1 message rejected as spam | treats the message as spam
 550 5.7.23 SPF validation failed | does not accept this mail from our servers
-something new | has not taken the message";
+something new | has not accepted the message";
     for (reply, meaning) in CASES.lines().map(|case| case.split_once(" | ").unwrap()) {
         assert_eq!(what_reply_means(reply), meaning, "{reply}");
     }

@@ -85,7 +85,8 @@ impl Recipient {
         if reader != Reader::Sender {
             next.extend([wording.notification(), wording.copy()]);
             if let Some(why) = self.schedule.silence.filter(|why| why.is_unexpected()) {
-                warning = format!("If it is not delivered, the sender will not be told: {why}.");
+                warning =
+                    format!("If it is not delivered, the sender will not be notified: {why}.");
             }
         }
         Says {
@@ -105,7 +106,7 @@ impl Wording<'_> {
                 Some(Says::only("Not delivered"))
             }
             _ if self.to.domain.is_some() && !self.to.is_external => {
-                Some(self.queued("the recipient's server has not taken it yet"))
+                Some(self.queued("the recipient's server has not accepted it yet"))
             }
             _ => None,
         }
@@ -171,8 +172,8 @@ impl Wording<'_> {
         let state = state.map_or("Failed", State::title);
         let because = match cause {
             Cause::Refused => self.server_does(meaning.unwrap_or(Meaning::No)),
-            Cause::Expired => format!("it expired before {} took it", self.server()),
-            Cause::ByHand => "a person returned it".to_owned(),
+            Cause::Expired => format!("it expired before {} accepted it", self.server()),
+            Cause::ByHand => "a person bounced it".to_owned(),
         };
         let timeless = match state {
             "Failed" => "has failed".to_owned(),
@@ -207,7 +208,7 @@ impl Wording<'_> {
                 "It is not tried again unless a person asks for that.".to_owned()
             }
             Reason::Down(_) | Reason::Deferred(_) | Reason::Refused(_) => retry,
-            Reason::InDoubt => format!("{retry} It may arrive twice."),
+            Reason::InDoubt => format!("{retry} It may be delivered twice."),
             Reason::OnHold => {
                 "It waits until a person releases it, and does not expire.".to_owned()
             }
@@ -241,10 +242,10 @@ impl Wording<'_> {
             Fate::Delivered => None,
             Fate::Bounced {
                 is_notified: true, ..
-            } => Some("The sender was told.".to_owned()),
-            Fate::Bounced { .. } => Some("The sender is being told.".to_owned()),
-            Fate::Dropped { why, .. } => Some(format!("The sender was not told: {why}.")),
-            Fate::Discarded { .. } => Some("The sender was not told.".to_owned()),
+            } => Some("The sender was notified.".to_owned()),
+            Fate::Bounced { .. } => Some("The sender is being notified.".to_owned()),
+            Fate::Dropped { why, .. } => Some(format!("The sender was not notified: {why}.")),
+            Fate::Discarded { .. } => Some("The sender was not notified.".to_owned()),
         }
     }
 

@@ -40,8 +40,9 @@ impl Events {
             was: was.fewest.is_some_and(|was| is.fewest.is_none_or(|is| was <= is)),
             is: is.fewest.is_some(),
             kind: kinds::COPIES_MISSING,
-            begins: format!("bodies are missing at {nodes}, and are being fetched; the fewest good copies of a message: {fewest}"),
-            ends: "no node that answers lacks a body that another one has".into(),
+            begins: format!("stored messages are missing at {nodes}, and are being fetched; the fewest good copies of \
+                a message: {fewest}"),
+            ends: "no node that answers lacks a stored message that another one has".into(),
         });
         for id in is.unreadable.difference(&was.unreadable) {
             let text = format!("no node that answers can read message {id}");

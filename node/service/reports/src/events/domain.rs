@@ -134,11 +134,11 @@ impl Events {
             is: is.client_unknown.is_some(),
             kind: kinds::CLIENT_UNKNOWN,
             begins: format!(
-                "the primary of {name} does not learn which client sent a message, and gets the mail without \
-                 that: {}. See `holdfast domain check {name}`",
+                "the primary of {name} is not given the original client of a message, and gets the mail without \
+                 it: {}. See `holdfast domain check {name}`",
                 is.client_unknown.as_deref().unwrap_or_default()
             ),
-            ends: format!("the primary of {name} learns again which client sent a message"),
+            ends: format!("the primary of {name} is given the original client of a message again"),
         });
         for event in &mut self.list[first..] {
             event.domain = name.into();
@@ -167,7 +167,7 @@ impl Events {
             }
             (Some(_), None) if undelivered > returned => {
                 let text = format!(
-                    "no mail of {name} waits any more, but {} ended without delivery: `holdfast mail list --domain \
+                    "no mail of {name} waits any more, but {} finished undelivered: `holdfast mail list --domain \
                      {name} --finished`",
                     messages(undelivered)
                 );
@@ -182,7 +182,7 @@ impl Events {
         }
         if returned > 0 {
             let text = format!(
-                "{} of {name} bounced: the queue lifetime was over",
+                "{} of {name} bounced: the queue lifetime expired",
                 messages(returned)
             );
             self.add(kinds::MAIL_GIVEN_BACK, false, text);

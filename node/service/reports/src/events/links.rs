@@ -42,7 +42,8 @@ impl Events {
             self.add(kinds::LINK_BROKEN, false, text.clone()).node = from.clone();
         }
         for (from, to) in was.keys().filter(|link| !is.contains_key(link)) {
-            let text = format!("the link from {from} to {to} has had no fault for a minute");
+            let text =
+                format!("the network link from {from} to {to} has had no fault for a minute");
             self.end(kinds::LINK_BROKEN, text).node = from.clone();
         }
     }

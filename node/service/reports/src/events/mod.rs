@@ -349,8 +349,8 @@ impl Events {
             && was.next_level != is.next_level
         {
             let text = format!(
-                "every node knows feature level {next}, and the cluster uses {}: `holdfast cluster \
-                 finalize-upgrade`, once you will not go back",
+                "every node supports feature level {next}, and the cluster uses {}: `holdfast cluster \
+                 finalize-upgrade`, once you are sure that you will not downgrade",
                 is.level
             );
             self.add(kinds::LEVEL_TO_FINALIZE, true, text);
@@ -361,11 +361,11 @@ impl Events {
         let (kind, text) = match is.authority {
             CaRotation::InProgress => (
                 kinds::AUTHORITY_ROTATES,
-                "the certificate authority is being replaced: `holdfast cluster rotate-ca` follows it",
+                "the certificate authority is being replaced: `holdfast cluster rotate-ca` shows the progress",
             ),
             CaRotation::AwaitsFinish => (
                 kinds::AUTHORITY_MAY_GO,
-                "every node has a certificate of the new authority: `holdfast cluster rotate-ca --finish` drops the \
+                "every node has a certificate from the new authority: `holdfast cluster rotate-ca --finish` drops the \
                  old one",
             ),
             CaRotation::Idle => (
@@ -421,7 +421,7 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event
     }
     let is_gone = |name: &&String| !after.nodes.contains_key(*name);
     for name in before.nodes.keys().filter(is_gone) {
-        let text = format!("{name} has left for good");
+        let text = format!("{name} has left the cluster permanently");
         events.add(kinds::NODE_LEFT, true, text).node = name.clone();
     }
     events.of_addresses(before, after);

@@ -138,8 +138,8 @@ impl Events {
                     unnotified => format!("for {unnotified} of them, no sender is notified"),
                 };
                 let text = format!(
-                    "{}{} of {name} queued: the first expires in {} unless the primary takes mail before; {then}; longer: \
-                     `holdfast domain set {name} --lifetime {}d`",
+                    "{}{} of {name} queued: the first expires in {} unless the primary accepts mail before then; \
+                     {then}; longer: `holdfast domain set {name} --lifetime {}d`",
                     messages(soon.messages),
                     soon.or_more(),
                     span(soon.first.since(self.at)),
@@ -169,16 +169,16 @@ impl Events {
                     ""
                 };
                 let ends = match mail.in_grace {
-                    0 => "none of them expires before its new lifetime is over".to_owned(),
+                    0 => "none of them expires before its new queue lifetime is over".to_owned(),
                     in_grace => format!(
-                        "{in_grace}{or_more} of them will expire in {} at the latest, when the grace ends",
+                        "{in_grace}{or_more} of them will expire in {} at the latest, when the grace period ends",
                         span(grace.until().since(self.at))
                     ),
                 };
                 let text = format!(
-                    "the queue lifetime of {name} was shortened to {}, with {}{or_more} queued: {ends}. To undo it: `holdfast \
-                     domain set {name} --lifetime {}`, or the same for its plan. To end the grace now: `holdfast domain set \
-                     {name} --expire-now`",
+                    "the queue lifetime of {name} was shortened to {}, with {}{or_more} queued: {ends}. To undo it: \
+                     `holdfast domain set {name} --lifetime {}`, or the same for its plan. To end the grace period \
+                     now: `holdfast domain set {name} --expire-now`",
                     span(*lifetime),
                     messages(mail.messages),
                     grace.hold.map_or_else(|| "quota".to_owned(), span)
@@ -247,7 +247,9 @@ impl Events {
             Topic::Expiring => return,
             Topic::RefusesNodes => (
                 kinds::PRIMARY_DEMANDS,
-                format!("the primary of {name} demands nothing of this cluster any more"),
+                format!(
+                    "the primary of {name} no longer has an unmet requirement for this cluster"
+                ),
             ),
             Topic::Other(kind) => (
                 kind,
@@ -258,7 +260,9 @@ impl Events {
             ),
             Topic::Shortened(_) => (
                 kinds::LIFETIME_SHORTENED,
-                format!("no mail of {name} is in the grace of a shorter queue lifetime any more"),
+                format!(
+                    "no mail of {name} is in the grace period of a shorter queue lifetime any more"
+                ),
             ),
             Topic::LostRecipients(_) => (
                 kinds::RECIPIENTS_LOST,

@@ -199,7 +199,7 @@ fn mail_that_bounces_is_reported_before_and_after_and_never_as_delivered() {
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(
         events[0].text,
-        "2 messages of example.org bounced: the queue lifetime was over"
+        "2 messages of example.org bounced: the queue lifetime expired"
     );
     assert!(!events[0].good);
     // The first pass reports it too.
@@ -261,7 +261,7 @@ fn an_empty_queue_is_no_good_news_if_mail_ended_without_delivery() {
     let dropped = after(&waits, Domain::default(), 3);
     let events = differences(&waits, &dropped);
     assert_eq!((events.len(), &events[0].kind[..]), (1, "mail_undelivered"));
-    assert!(!events[0].good && events[0].text.contains("3 messages ended"));
+    assert!(!events[0].good && events[0].text.contains("3 messages finished undelivered"));
     // The effect was missed, and the rest of the mail is delivered some passes later.
     let listed = |domain| Domain {
         listed_undelivered: 1,
@@ -485,7 +485,7 @@ fn a_drill_is_reported_when_it_begins_and_with_its_result() {
             kind: "node-loss".into(),
             at: Timestamp(700),
             what: "node-loss of n2".into(),
-            ended: verdict.map(|verdict| (verdict, "every canary arrived, once".into())),
+            ended: verdict.map(|verdict| (verdict, "every test message arrived, once".into())),
             under_way: verdict.is_none(),
         };
         ClusterState {

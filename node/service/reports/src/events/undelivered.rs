@@ -69,7 +69,7 @@ impl Events {
                     messages(is)
                 ),
                 ends: format!(
-                    "no mail of {name} that expired without a notification waits for a person any more"
+                    "no mail of {name} that expired without a bounce needs attention any more"
                 ),
             };
             if let Some(event) = self.of_fault(fault) {

@@ -99,7 +99,7 @@ pub static NO_NODE_ACCEPTS: ClusterFault = ClusterFault {
 pub static NO_SPARE: ClusterFault = ClusterFault {
     applies: |status| Tolerance::judge(&status.nodes, None).nodes == 0,
     gravity: Gravity::Warning,
-    meaning: "The cluster has no spare node: one more failure stops it.",
+    meaning: "The cluster cannot tolerate a node failure: one more failure stops it.",
     text: |status| {
         let says = Tolerance::judge(&status.nodes, None).says(has_unfit_member(&status.nodes));
         format!("the cluster {says}")
@@ -108,17 +108,17 @@ pub static NO_SPARE: ClusterFault = ClusterFault {
     events: Some(EventKinds {
         begins: "no_tolerance",
         ends: "tolerance",
-        says_at_end: "the cluster can lose a node again",
+        says_at_end: "the cluster can tolerate a node failure again",
     }),
 };
 
 pub static LOG_AHEAD: ClusterFault = ClusterFault {
     applies: |status| status.log_ahead_ms > LOG_AHEAD_MS_MAX,
     gravity: Gravity::Warning,
-    meaning: "The cluster's own time is ahead of the nodes' clocks. This is a remark.",
+    meaning: "Cluster time is ahead of the nodes' clocks. This is only a warning.",
     text: |status| {
         format!(
-            "logged time is {} ahead of the clocks, and runs at half speed until they have caught up",
+            "cluster time is {} ahead of the clocks, and runs at half speed until they have caught up",
             span(Duration::from_millis(status.log_ahead_ms))
         )
     },
@@ -126,6 +126,6 @@ pub static LOG_AHEAD: ClusterFault = ClusterFault {
     events: Some(EventKinds {
         begins: "log_ahead",
         ends: "log_ahead_no_more",
-        says_at_end: "logged time agrees with the clocks again",
+        says_at_end: "cluster time agrees with the clocks again",
     }),
 };

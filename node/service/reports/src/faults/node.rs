@@ -123,13 +123,13 @@ pub static DISK_FULL: NodeFault = NodeFault {
     state: "disk full",
     badge: "Disk full",
     says: "has a nearly full disk",
-    detail: |_| Some("it takes no new mail; the cluster goes on delivering".into()),
-    in_summary: Some("taking no new mail, because the disk is nearly full"),
+    detail: |_| Some("it accepts no new mail; the cluster goes on delivering".into()),
+    in_summary: Some("accepting no new mail, because the disk is nearly full"),
     alert: Some("HoldfastDiskFull"),
     events: Some(EventKinds {
         begins: "disk_full",
         ends: "accepts",
-        says_at_end: "takes mail again",
+        says_at_end: "accepts mail again",
     }),
 };
 
@@ -148,11 +148,11 @@ pub static JOINING: NodeFault = NodeFault {
 pub static CHECKING: NodeFault = NodeFault {
     applies: |node| node.bodies_unchecked,
     gravity: Gravity::Degraded,
-    state: "checking bodies",
+    state: "checking mail",
     badge: "Checking",
     says: "is checking its copies of mail",
     detail: |_| None,
-    in_summary: Some("checking the bodies after a start"),
+    in_summary: Some("checking stored messages after a start"),
     alert: None,
     events: None,
 };
@@ -178,9 +178,9 @@ pub static CUT_OFF: NodeFault = NodeFault {
     gravity: Gravity::Down,
     state: "cut off",
     badge: "Cut off",
-    says: "is cut off by a bad link",
-    detail: |_| Some("it takes no mail; other nodes do".into()),
-    in_summary: Some("taking no mail, because of a bad link"),
+    says: "is cut off by a bad network link",
+    detail: |_| Some("it accepts no mail; other nodes do".into()),
+    in_summary: Some("accepting no mail, because of a bad network link"),
     alert: Some("HoldfastNotAccepting"),
     events: Some(EventKinds {
         begins: "node_cut_off",
@@ -196,7 +196,7 @@ pub static CLOSED: NodeFault = NodeFault {
     badge: "Closed",
     says: "has closed port 25",
     detail: |_| None,
-    in_summary: Some("taking no mail, because port 25 is not served"),
+    in_summary: Some("accepting no mail, because port 25 is not served"),
     alert: Some("HoldfastNotAccepting"),
     events: Some(EventKinds {
         begins: "node_closed",
@@ -212,7 +212,7 @@ pub static PORT_UNREACHABLE: NodeFault = NodeFault {
     badge: "No port 25",
     says: "is unreachable on port 25",
     detail: dead_addresses,
-    in_summary: Some("unreachable on port 25, so senders do not get in"),
+    in_summary: Some("unreachable on port 25, so senders cannot connect"),
     alert: Some("HoldfastPortUnreachable"),
     events: Some(EventKinds {
         begins: "port_25_unreachable",
@@ -266,7 +266,7 @@ pub static FETCHING: NodeFault = NodeFault {
     badge: "Fetching",
     says: "is fetching copies of mail",
     detail: |_| None,
-    in_summary: Some("fetching missing bodies"),
+    in_summary: Some("fetching missing messages"),
     alert: Some("HoldfastCopiesMissing"),
     events: None,
 };
@@ -294,7 +294,7 @@ pub static FAILING: NodeFault = NodeFault {
     badge: "Test fails",
     says: "fails its self-test",
     detail: |node| Some(format!("it waits for {}", node.self_test_awaits)),
-    in_summary: Some("failing the self-test, so taking no mail"),
+    in_summary: Some("failing the self-test, so accepting no mail"),
     alert: Some("HoldfastNotAccepting"),
     events: Some(EventKinds {
         begins: "self_test_failed",

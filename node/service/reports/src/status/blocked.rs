@@ -27,7 +27,7 @@ pub fn finding(node: &NodeStatus, nodes: &[NodeStatus]) -> Option<Finding> {
     if let Some(servers) = named(&unreached) {
         what.push(format!("cannot reach {servers}"));
         fix.push(format!(
-            "let {name} connect to port 25, in its firewall and at its hoster"
+            "let {name} connect to port 25, in its firewall and at its hosting provider"
         ));
     }
     if what.is_empty() {
@@ -41,7 +41,7 @@ pub fn finding(node: &NodeStatus, nodes: &[NodeStatus]) -> Option<Finding> {
     let meanwhile = if node.blocked.iter().all(has_another) {
         "the other nodes try meanwhile"
     } else {
-        "some of these servers take mail from no node"
+        "some of these servers accept mail from no node"
     };
     Some(Finding {
         what: format!("{name} {}; {meanwhile}", what.join(", and ")),
@@ -110,6 +110,6 @@ mod tests {
             "{fix}"
         );
         let alone = finding(&nodes[1], &nodes[1..]).unwrap().what;
-        assert!(alone.ends_with("take mail from no node"), "{alone}");
+        assert!(alone.ends_with("accept mail from no node"), "{alone}");
     }
 }

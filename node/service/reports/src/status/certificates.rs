@@ -19,7 +19,7 @@ pub fn words(rotation: &Rotation) -> String {
             "{begun}: every node has moved. End it with `holdfast cluster rotate-ca --finish`."
         ),
         ([], using) => format!("{begun}: {} not moved yet.", names(using)),
-        (trusting, _) => format!("{begun}: {} not told yet.", names(trusting)),
+        (trusting, _) => format!("{begun}: {} not informed yet.", names(trusting)),
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
             assert!(text.contains(words), "{text}");
         }
         let text = health(Some(&rotation(&["n3"], &["n2", "n3"])), &[], now);
-        assert!(text.ends_with("n3 not told yet."), "{text}");
+        assert!(text.ends_with("n3 not informed yet."), "{text}");
         let text = health(Some(&rotation(&[], &[])), &[], now);
         assert!(text.contains("--finish"), "{text}");
     }

@@ -73,7 +73,7 @@ impl Copies {
         let number = Some(self.damaged_count).filter(|it| *it > 0)?;
         let is_all = self.damaged_count < DAMAGED_COUNTED as u64;
         Some(format!(
-            "no node that answers has a good copy of {}{}; other mail goes on.",
+            "no node that answers has a good copy of {}{}; other mail is not affected.",
             count(number, "damaged message"),
             if is_all { "" } else { " or more" }
         ))

@@ -143,12 +143,14 @@ impl Tolerance {
                 "must not lose a node now: a message may have no second good copy".to_owned()
             }
             (0, _) if self.has_bad_links => {
-                "has no spare node: if one fails, mail may stop; repair the links".to_owned()
+                "cannot tolerate a node failure: if one fails, mail may stop; repair the network links".to_owned()
             }
             (0, _) if has_unfit => {
-                "has no spare node: if one more fails, no mail is accepted; bring a node back, or add one".to_owned()
+                "cannot tolerate a node failure: if one more fails, no mail is accepted; bring a node back, or add \
+                 one".to_owned()
             }
-            (0, _) => "has no spare node: if one fails, no mail is accepted; a spare takes three nodes".to_owned(),
+            (0, _) => "cannot tolerate a node failure: if one fails, no mail is accepted; fault tolerance needs three \
+                nodes".to_owned(),
             (_, 0) if self.lacks_regions => format!("can lose {nodes}"),
             (_, 0) => format!("can lose {nodes}, but no whole region"),
             (_, regions) => format!("can lose {nodes}, or {}", count(regions.into(), "region")),
@@ -192,7 +194,8 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
             let silent = down.iter().map(|name| format!("{name} does not answer"));
             Vec::from_iter(links.into_iter().chain(silent)).join("; ")
         } else if down.is_empty() {
-            "All nodes answer: this one has just started, or a leader is being elected. Ask again in some seconds".to_owned()
+            "All nodes answer: this one has just started, or a leader is being elected. Try again in a few \
+             seconds".to_owned()
         } else {
             format!("Not answering: {}", down.join(", "))
         };
@@ -203,7 +206,7 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
     let placement = match without_region(nodes) {
         _ if tolerance.placement_safe || nodes.len() < 3 => String::new(),
         Some(names) => {
-            format!(" No region is set for {names}, so one failure may take several nodes.")
+            format!(" No region is set for {names}, so one failure may take down several nodes.")
         }
         None => {
             " One region has a majority of the voters: a commit may be on disk in that region only."
@@ -303,10 +306,10 @@ mod tests {
         assert!(text(&nodes).starts_with("Healthy. "), "{}", text(&nodes));
         (nodes[0].disk_low, nodes[0].spare) = (true, false);
         let one = text(&nodes);
-        let full = "Degraded: eu taking no new mail, because the disk is nearly full. ";
+        let full = "Degraded: eu accepting no new mail, because the disk is nearly full. ";
         assert!(one.starts_with(full) && !lacks_room(&nodes), "{one}");
         assert!(
-            one.contains("has no spare node: if one more fails"),
+            one.contains("cannot tolerate a node failure: if one more fails"),
             "{one}"
         );
         nodes[1].reachable = false;
@@ -331,14 +334,17 @@ mod tests {
         );
         assert_eq!(
             text(&three[..1]),
-            "Works. The cluster has no spare node: if one fails, no mail is accepted; a spare takes three nodes."
+            "Works. The cluster cannot tolerate a node failure: if one fails, no mail is accepted; fault tolerance \
+             needs three nodes."
         );
         let mut closed = three.clone();
         (closed[2].name, closed[2].closed) = ("n3".into(), true);
-        assert!(text(&closed).starts_with("Degraded: n3 taking no mail, because port 25"));
+        assert!(text(&closed).starts_with("Degraded: n3 accepting no mail, because port 25"));
         let mut slow = three.clone();
         (slow[2].name, slow[2].current, slow[2].spare) = ("n3".into(), false, false);
-        assert!(text(&slow).starts_with("Degraded: n3 behind the log. The cluster has no spare"));
+        assert!(text(&slow).starts_with(
+            "Degraded: n3 behind the log. The cluster cannot tolerate a node failure"
+        ));
         let new = report::NodeStatus {
             name: "n4".into(),
             role: "learner".into(),
@@ -354,8 +360,8 @@ mod tests {
         degraded[0].name = "n1".into();
         assert_eq!(
             text(&degraded),
-            "Degraded: n1 not answering. The cluster has no spare node: if one more fails, no mail is accepted; bring \
-             a node back, or add one."
+            "Degraded: n1 not answering. The cluster cannot tolerate a node failure: if one more fails, no mail is \
+             accepted; bring a node back, or add one."
         );
     }
 
@@ -368,13 +374,13 @@ mod tests {
         };
         assert_eq!(
             text(&nodes, 2),
-            "Degraded: eu fetching missing bodies. The cluster can lose 1 node, or 1 region."
+            "Degraded: eu fetching missing messages. The cluster can lose 1 node, or 1 region."
         );
         nodes[1].bodies_unchecked = true;
         assert_eq!(
             text(&nodes, 1),
-            "Degraded: us checking the bodies after a start; eu fetching missing bodies. The cluster must not lose \
-             a node now: a message may have no second good copy."
+            "Degraded: us checking stored messages after a start; eu fetching missing messages. The cluster must not \
+             lose a node now: a message may have no second good copy."
         );
         let five = ["eu", "eu", "us", "us", "ap"].map(|region| node(region, true));
         let may_fail = [5, 3, 2].map(|copies| Tolerance::judge(&five, Some(copies)));
@@ -439,7 +445,8 @@ mod tests {
         let nodes = ["eu", "us", UNKNOWN_REGION].map(|region| node(region, true));
         assert_eq!(
             health(true, &nodes, Tolerance::judge(&nodes, None)).to_string(),
-            "Healthy. The cluster can lose 1 node. No region is set for unknown, so one failure may take several nodes."
+            "Healthy. The cluster can lose 1 node. No region is set for unknown, so one failure may take down several \
+             nodes."
         );
     }
 

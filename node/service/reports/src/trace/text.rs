@@ -65,7 +65,7 @@ pub fn words(event: &Traced, size: &str) -> String {
             "cancelled: the sender was asked to try again, so this copy is never delivered".into()
         }
         "unanswered" => format!(
-            "not answered{from}{to}{client}: the sender tries again, and the message may arrive twice"
+            "not answered{from}{to}{client}: the sender tries again, and the message may be delivered twice"
         ),
         // The server of any domain: a customer's primary, or one that a customer writes to.
         "away" => format!("no connection to the mail server of {}{text}", event.domain),
@@ -82,13 +82,19 @@ pub fn words(event: &Traced, size: &str) -> String {
         "requeued" => format!("queued again{to}{text}"),
         "expired" => format!("expired{to}{text}"),
         "delayed" => format!("delayed{to}{text}"),
-        "notified" => format!("notification about {}{to}{text}", event.other),
+        "notified" => format!("DSN about {}{to}{text}", event.other),
         "dropped" => format!("dropped{to}{text}"),
         "completed" => "completed".into(),
         "read" => format!("read by {}{client}{text}", event.by),
-        "link_made" => format!("a link to the inbox{to} was made by {}", event.by),
-        "link_used" => format!("a link to the inbox{to} was used{client}"),
-        "link_revoked" => format!("a link to the inbox{to} was revoked by {}", event.by),
+        "link_made" => format!(
+            "a sign-in link for the inbox{to} was created by {}",
+            event.by
+        ),
+        "link_used" => format!("a sign-in link for the inbox{to} was used{client}"),
+        "link_revoked" => format!(
+            "a sign-in link for the inbox{to} was revoked by {}",
+            event.by
+        ),
         // A decision by a person, or an event of a later version.
         what if !event.by.is_empty() => format!("{what}{server}, by {}", event.by),
         what => format!("{what}{from}{to}{client}{server}{text}"),

@@ -25,10 +25,10 @@ pub(super) struct Metadata {
 pub fn issuer_url(typed: &str) -> Result<String, Failure> {
     let typed = typed.trim();
     let text = typed.strip_suffix(WELL_KNOWN).unwrap_or(typed);
-    let url = secure_url("the issuer's URL", text)?;
+    let url = secure_url("the issuer URL", text)?;
     if url.query().is_some() {
         return Err(Failure::setup(
-            "the issuer's URL must end before the question mark",
+            "the issuer URL must end before the question mark",
         ));
     }
     let tenant = url.path().split('/').nth(1).unwrap_or_default();
@@ -48,7 +48,8 @@ pub(super) async fn fetch(http: &dyn Http, issuer: &str) -> Result<Metadata, Fai
     if document["issuer"] != issuer {
         let named = shown(document["issuer"].as_str().unwrap_or_default());
         return Err(Failure::Setup(format!(
-            "the service calls itself \"{named}\", and the issuer's URL must be exactly the same, also in a slash at its end"
+            "the identity provider calls itself \"{named}\", and the issuer URL must be exactly the same, including \
+             any trailing slash"
         )));
     }
     let endpoint = |name: &str| secure_url(name, document[name].as_str().unwrap_or_default());

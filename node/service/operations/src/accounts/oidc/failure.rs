@@ -32,15 +32,15 @@ pub enum Failure {
 pub enum TokenFault {
     #[error("the token has no valid signature of a public key")]
     Unsigned,
-    #[error("the token has no valid signature of a key that the issuer publishes")]
+    #[error("the token has no valid signature of a key that the identity provider publishes")]
     UnknownKey,
-    #[error("the token is from another issuer")]
+    #[error("the token is from another identity provider")]
     Issuer,
     #[error("the token is for another client")]
     Audience,
     #[error("the token has expired")]
     Expired,
-    #[error("the token is not valid yet: check the issuer's clock")]
+    #[error("the token is not valid yet: check the identity provider's clock")]
     Early,
     #[error("the token is for another sign-in")]
     Nonce,

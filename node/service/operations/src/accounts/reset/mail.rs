@@ -54,7 +54,7 @@ impl Letter {
             Self::Code(code) => vec![
                 format!("Your code: {code}").into(),
                 format!(
-                    "Type it on the page of {portal} where you entered this address, within {}. If you did not ask \
+                    "Enter it on the page of {portal} where you entered this address, within {}. If you did not ask \
                      for it, do nothing.",
                     span_in_words(CONFIRM_TIME)
                 )

@@ -256,7 +256,7 @@ pub fn address(typed: &str) -> Result<Address, Error> {
     match parsed.filter(|it| it.domain().is_some()) {
         Some(address) if address.as_str().is_ascii() => Ok(address),
         Some(_) => Err(Error::wrong(
-            "the part before the @ must be in ASCII, because many servers take no other",
+            "the part before the @ must be in ASCII, because many servers accept nothing else",
         )),
         None => Err(Error::wrong("that is not a mail address")),
     }

@@ -112,7 +112,10 @@ pub fn findings<'a>(
 ) -> BoxFuture<'a, Result<Vec<Finding>, String>> {
     Box::pin(async move {
         if !resolver.answers(RESOLVER_TIME_MAX).await {
-            return Err("its name servers do not answer: see dns.servers in its file".to_owned());
+            return Err(
+                "its name servers do not answer: see dns.servers in its configuration file"
+                    .to_owned(),
+            );
         }
         let mut evidence = zone_evidence(cluster, resolver, domain).await?;
         let mine = evidence.hosts.get(&evidence.me);
@@ -158,7 +161,8 @@ pub fn findings<'a>(
                     format!("give it a public address, or have an operator run `{allow}`");
             }
             Some(unreached) if may_be_blocked => {
-                unreached.fix += "; the hoster of our nodes may also block outgoing port 25";
+                unreached.fix +=
+                    "; the hosting provider of our nodes may also block outgoing port 25";
             }
             _ => {}
         }

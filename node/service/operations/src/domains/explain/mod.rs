@@ -93,7 +93,7 @@ pub fn sentences(
         let url = holdfast_mail::printable::plain(&issuer.url);
         let account = &issuer.account;
         let rights =
-            format!("Single sign-on is on: the issuer {url} can open inboxes and linked accounts.");
+            format!("Single sign-on is on: the identity provider {url} can open inboxes and linked accounts.");
         Sentence::from(format!("{rights} {account} chose it on ")) + issuer.since + "."
     }));
     says.extend(demand(view, domain)?.map(|(demand, reply)| {
@@ -307,7 +307,7 @@ fn arrival(facts: &Facts<'_>) -> String {
     };
     if is_full(policy, *stored) {
         return if policy.full_for_good {
-            format!("A message for {domain} gets 552 now, and its sender gets it back; {room}.")
+            format!("A message for {domain} gets 552 now, and bounces to its sender; {room}.")
         } else {
             format!("A message for {domain} gets 452 now, and its sender tries again; {room}.")
         };
@@ -424,9 +424,9 @@ fn recipients(facts: &Facts<'_>) -> String {
             ""
         };
         return format!(
-            "The primary is asked whether it has a recipient. Its yes counts for {}, its no for {}. Mail for a recipient \
-             that it does not have is rejected with 550. While it is down, mail for the recipients that it had is \
-             accepted, and mail for unknown ones gets 451.{anyone}",
+            "The primary is asked whether it has a recipient. A positive answer is cached for {}, a negative one for \
+             {}. Mail for a recipient that it does not have is rejected with 550. While it is down, mail for the \
+             recipients that it had is accepted, and mail for unknown ones gets 451.{anyone}",
             facts.units.span(facts.policy.yes),
             facts.units.span(facts.policy.no),
         );
@@ -452,14 +452,14 @@ fn lifetime(facts: &Facts<'_>) -> String {
             facts.units.span(lifetime),
             bounces(facts)
         ),
-        None => "Mail that cannot be delivered is tried again without end.".to_owned(),
+        None => "Mail that cannot be delivered is retried indefinitely.".to_owned(),
     }
 }
 
 fn bounces(facts: &Facts<'_>) -> &'static str {
     match facts.policy.sender_check {
         SenderCheck::Off => "bounces",
-        _ if facts.level < level::FATES => "bounces if its sender is proven",
+        _ if facts.level < level::FATES => "bounces if its sender is authenticated",
         _ => "bounces unless its sender looks forged",
     }
 }
@@ -526,7 +526,7 @@ fn refusal(facts: &Facts<'_>) -> String {
             bounces(facts)
         ),
         Probation::For(_) if facts.refuses_real_mail => {
-            "is tried until it expires, because the primary refuses most mail of proven senders"
+            "is tried until it expires, because the primary refuses most mail of authenticated senders"
                 .to_owned()
         }
         Probation::For(probation) => {
@@ -552,10 +552,11 @@ fn refusal(facts: &Facts<'_>) -> String {
 fn delay(facts: &Facts<'_>) -> String {
     match facts.policy.delay {
         Some(delay) => format!(
-            "Senders are told after {} that their mail is late.",
+            "Senders are notified after {} that their mail is late.",
             facts.units.span(delay)
         ),
-        None => "Senders are not told that their mail is late, unless the primary refuses the recipient of a proven sender.".to_owned(),
+        None => "Senders are not notified that their mail is late, unless the primary refuses the recipient of an \
+            authenticated sender.".to_owned(),
     }
 }
 

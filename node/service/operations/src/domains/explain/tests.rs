@@ -38,7 +38,8 @@ fn a_new_domain_is_told_of_in_words() {
             "Mail that ends undelivered is kept for 7d, and can be redelivered. Delivered mail is not kept.",
             "Mail that the primary refuses (5xx) is tried again for 1h10m. Then it bounces unless its sender looks forged. Mail of an outage is tried until \
              1d after the primary's return, or until it expires if the primary accepts none of it.",
-            "Senders are not told that their mail is late, unless the primary refuses the recipient of a proven sender.",
+            "Senders are not notified that their mail is late, unless the primary refuses the recipient of an \
+             authenticated sender.",
             "Any client may ask for delivery (ETRN, finger). The mail goes to mx.a.example:25 in any case.",
             "Senders are checked by SPF, DKIM and DMARC.",
         ]

@@ -154,7 +154,7 @@ impl Shortened {
         let mut says = vec![Sentence::from(effect)];
         if let Some(until) = self.grace_until.filter(|_| self.in_grace > 0) {
             let kept = count(self.in_grace, "message");
-            let grace = format!("A day of grace keeps {kept} from expiring, until ");
+            let grace = format!("A one-day grace period keeps {kept} from expiring, until ");
             says.push(Sentence::from(grace) + until + " at the latest.");
         }
         let first = match self.first {
@@ -163,7 +163,7 @@ impl Shortened {
         };
         if self.ending > 0 {
             let ending = count(self.ending, "message");
-            let end = format!("Without a grace, it ends {ending} within a day. ");
+            let end = format!("Without a grace period, it expires {ending} within a day. ");
             says.push(Sentence::from(end) + first);
         } else if self.in_grace == 0 {
             says.push(first);
@@ -174,9 +174,9 @@ impl Shortened {
     /// Why the change is not made, unless a person asks that the mail expires now.
     pub fn refusal(&self) -> Option<String> {
         let why = if self.is_finalized {
-            "this change gives no grace"
+            "this change gives no grace period"
         } else {
-            "the cluster gives no grace until its upgrade is finalized"
+            "the cluster gives no grace period until its upgrade is finalized"
         };
         (self.ending > 0).then(|| {
             format!(

@@ -90,7 +90,7 @@ fn every_interface_says_beforehand_what_the_ledger_then_does() {
             Vec::from_iter(foreseen.sentences().iter().map(Sentence::to_string)),
             [
                 "A queue lifetime of 5 days instead of 30 days affects 2 queued messages.",
-                "A day of grace keeps 1 message from expiring, until 2027-01-22 08:00 UTC at the latest."
+                "A one-day grace period keeps 1 message from expiring, until 2027-01-22 08:00 UTC at the latest."
             ]
         );
         assert_eq!(foreseen.refusal(), None);
@@ -114,7 +114,7 @@ fn before_the_upgrade_is_finalized_every_interface_refuses_to_end_mail() {
         assert_eq!(
             of_a(&state, &[change]).unwrap().refusal().unwrap(),
             "a queue lifetime of 5 days instead of 30 days would make 1 queued message expire at once or within a day, and the \
-             cluster gives no grace until its upgrade is finalized; nothing was changed"
+             cluster gives no grace period until its upgrade is finalized; nothing was changed"
         );
         let mild = of_a(&state, &[hold("a.example", 10 * DAY)]).unwrap();
         assert_eq!(mild.refusal(), None);
@@ -139,7 +139,7 @@ fn a_grace_is_about_older_mail_until_it_is_undone_or_ended() {
     let ended = of_a(&state, &[Command::EndGrace { domain }]).unwrap();
     assert_eq!(
         ended.sentences()[1].to_string(),
-        "Without a grace, it ends 2 messages within a day. The first expires at once."
+        "Without a grace period, it expires 2 messages within a day. The first expires at once."
     );
     pass(&mut state, 4 * HOUR);
     assert_eq!(running(&state), None);

@@ -76,7 +76,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "hold",
         value: "TIME",
-        help: "The queue lifetime: how long mail is queued before it expires: 5d, 30d, …; `quota`: without end. A \
+        help: "The queue lifetime: how long mail is queued before it expires: 5d, 30d, …; `quota`: no time limit. A \
                shorter one applies to queued mail only after a day [unless set: 5d]",
         key: "hold_seconds",
         kind: Kind::Time(Time {
@@ -90,7 +90,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "keep-finished",
         value: "TIME",
-        help: "How long mail that ends undelivered is kept for `mail redeliver`, outside the quota: up to 365d; \
+        help: "How long undelivered finished mail is kept for `mail redeliver`, outside the quota: up to 365d; \
                `none` [unless set: 7d]",
         key: "keep_finished_seconds",
         kind: Kind::Time(Time {
@@ -118,7 +118,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "keep-readable",
         value: "WHETHER",
-        help: "While the customer has turned on reading, keep delivered mail for 3d, so that it stays readable in the \
+        help: "While the customer has webmail turned on, keep delivered mail for 3d, so that it stays readable in the \
                inboxes [unless set: yes]",
         key: "keep_readable",
         kind: Kind::YesNo(|policy| &mut policy.keep_readable),
@@ -126,7 +126,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "delay-notice",
         value: "TIME",
-        help: "After how long a sender is told that the mail is late: 4h, …; `never` [unless set: never]",
+        help: "How long before a sender gets a delay warning: 4h, …; `never` [unless set: never]",
         key: "delay_notice_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.delay_ms,
@@ -167,7 +167,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "when-full",
         value: "WHEN",
-        help: "The answer to senders when the quota is used up: try again `later` (452), or `never` (552) [unless set: \
+        help: "The answer to senders when the quota is full: try again `later` (452), or `never` (552) [unless set: \
                later]",
         key: "when_full",
         kind: Kind::Word {
@@ -186,8 +186,9 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "recipients",
         value: "WHOSE",
-        help: "Take mail for `any` recipient, or only for those `listed` with `domain recipients`; or `verify`: ask \
-               the primary, and remember its answers (`domain verify-cache`) [unless set: any]",
+        help: "Recipient validation: accept mail for `any` recipient, or only for those `listed` with `domain \
+            recipients`; or `verify`: ask the primary, and remember its answers (`domain verify-cache`) [unless set: \
+            any]",
         key: "recipients",
         kind: Kind::Word {
             words: &["any", "listed", "verify"],
@@ -223,14 +224,14 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "delimiter",
         value: "CHAR",
-        help: "What separates a listed name from a sub-address, as in joe+lists; `none` [unless set: +]",
+        help: "The delimiter between a listed name and a sub-address, as in joe+lists; `none` [unless set: +]",
         key: "delimiter",
         kind: Kind::Character(|policy| &mut policy.delimiter),
     },
     Setting {
         name: "keep-yes",
         value: "TIME",
-        help: "How long the primary's yes to a recipient counts before it is asked again [unless set: 24h]",
+        help: "How long the primary's acceptance of a recipient is cached [unless set: 24h]",
         key: "keep_yes_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.yes_ms,
@@ -243,7 +244,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "keep-no",
         value: "TIME",
-        help: "How long the primary's no to a recipient counts before it is asked again [unless set: 30m]",
+        help: "How long the primary's rejection of a recipient is cached [unless set: 30m]",
         key: "keep_no_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.no_ms,
@@ -291,8 +292,8 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "atrn",
         value: "WHETHER",
-        help: "Hand out mail by ATRN (RFC 2645) to clients that log in with an account of the domain, from an \
-               address that may ask for delivery (`domain pickup-acl`) [unless set: no]",
+        help: "Offer on-demand delivery by ATRN (RFC 2645) to clients that log in with an account of the domain, from \
+            an address that may ask for delivery (`domain pickup-acl`) [unless set: no]",
         key: "atrn",
         kind: Kind::YesNo(|policy| &mut policy.atrn),
     },
@@ -300,7 +301,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "first-mx",
         value: "WHETHER",
         help: "The nodes are the domain's first MX hosts, and pass all its mail on to a named primary; `domain dns` and \
-               `domain check` go by this [unless set: no]",
+               `domain check` take this into account [unless set: no]",
         key: "first_mx",
         kind: Kind::YesNo(|policy| &mut policy.first_mx),
     },
@@ -351,8 +352,8 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "server-change",
         value: "TIME",
-        help: "Let the customer change the primary in the portal, after this wait in which the change is announced and \
-               can be cancelled: 10m to 30d; `never` [unless set: never]",
+        help: "Let the customer change the primary in the portal, after this delay, during which the change is \
+            announced and can be cancelled: 10m to 30d; `never` [unless set: never]",
         key: "server_change_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.server_change_ms,
@@ -373,8 +374,8 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "connections",
         value: "N",
-        help: "How many connections may deliver queued mail at a time, for a small server or a slow line; `none`: as \
-               many as the node allows [unless set: none]",
+        help: "How many connections may deliver queued mail at a time, for a small server or a slow network link; \
+            `none`: as many as the node allows [unless set: none]",
         key: "connections",
         kind: Kind::Count(|policy| &mut policy.connections),
     },
@@ -401,7 +402,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "filter",
         value: "WHAT",
-        help: "What becomes of mail that the nodes' filters suspect: `mark` accepts it with their results, `refuse` \
+        help: "How to handle mail that the nodes' filters flag: `mark` accepts it with their results, `refuse` \
                rejects it; while the primary is up, both ask the sender to go there (451). `off` asks no filter \
                [unless set: off]",
         key: "filter",

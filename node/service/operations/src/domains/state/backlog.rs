@@ -51,7 +51,7 @@ impl Expiring {
     pub fn brief(&self, now: Timestamp) -> String {
         let unnotified = match self.unnotified {
             0 => String::new(),
-            unnotified => format!(" ({unnotified} without a notification)"),
+            unnotified => format!(" ({unnotified} without a bounce)"),
         };
         let messages = self.messages;
         let or_more = self.or_more();

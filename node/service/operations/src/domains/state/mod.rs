@@ -259,7 +259,7 @@ impl<'a> States<'a> {
             return Ok(None);
         }
         let why = format!(
-            "{} cannot take mail now, and the MX records name no other node",
+            "{} cannot accept mail now, and the MX records name no other node",
             zone.nodes.join(" and ")
         );
         let fix = "name more nodes in the zone, as `domain dns` shows, or have the operator bring the node back";

@@ -284,21 +284,21 @@ impl Kind {
             }
             Self::Unproven(_) => "The domain is not protected: its DNS does not prove yet who owns it.".to_owned(),
             Self::Cancelled(at) => {
-return Sentence::from("The domain is cancelled, and takes no new mail. What is not delivered by ")
+return Sentence::from("The domain is cancelled, and accepts no new mail. What is not delivered by ")
                     + at.plus(CANCELLATION_TIME)
-                    + " goes back to its senders, and the domain is removed.";
+                    + " bounces to its senders, and the domain is removed.";
             }
             Self::TargetGone { address } => format!("The webhook {address} has answered that it is gone, and gets no more notices."),
             Self::Suspended => {
                 "The domain is suspended. Senders must try again later, and queued mail does not expire.".to_owned()
             }
             Self::SourceFailed { why } => format!(
-                "The list of recipients is not up to date: {}. Until it is, no recipient is rejected for good.",
+                "The list of recipients is not up to date: {}. Until it is, no recipient is rejected permanently.",
                 without_error_numbers(why)
             ),
             Self::AddressesWait { people } => addresses_wait(*people),
             Self::FeedFailed { why } => format!(
-                "The list of people is not up to date: {}. Those who have left may keep their links.",
+                "The list of people is not up to date: {}. Those who have left may keep their sign-in links.",
                 without_error_numbers(why.trim_end_matches('.'))
             ),
             Self::IssuerFailed { why } => {
@@ -309,7 +309,7 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
             }
             Self::Unprotected { why, .. } => unprotected(why),
             Self::Full { for_good: true } => {
-                "The quota is full, so new mail goes back to its senders.".to_owned()
+                "The quota is full, so new mail bounces to its senders.".to_owned()
             }
             Self::Full { .. } => "The quota is full, so senders must try again later.".to_owned(),
             Self::QuotaTiny => "The quota is smaller than a usual message.".to_owned(),
@@ -318,7 +318,7 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
                     .to_owned()
             }
             Self::Missed { messages: n } => {
-                format!("{} expired, and no sender was told.", messages(n))
+                format!("{} expired, and no sender was notified.", messages(n))
             }
             Self::Expiring(soon) => format!(
                 "{}{} will expire soon, the first in {}.",
@@ -348,7 +348,8 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
                 format!("Mail that was sent to {} is not delivered yet.", to.to_unicode())
             }
             Self::Refused { is_retried: true } => {
-                "The mail server refuses most mail of proven senders. That mail is kept and tried again.".to_owned()
+                "The mail server refuses most mail of authenticated senders. That mail is kept and tried \
+                 again.".to_owned()
             }
             Self::Refused { .. } => {
                 "The mail server has refused mail, which is kept until a person decides.".to_owned()
@@ -365,7 +366,7 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
             ),
             Self::QuotaHigh { percent } => format!("The quota is {percent}% full."),
             Self::QuotaSmall { bytes } => format!(
-                "The quota is only {}, so each larger message goes back to its sender.",
+                "The quota is only {}, so each larger message bounces to its sender.",
                 exact_bytes(*bytes)
             ),
             Self::BoundReached(bound) => bound_text(*bound),
@@ -426,7 +427,7 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
             ),
             Self::Paused { .. } => (
                 format!("To end that now: `holdfast domain pause {name} --end`"),
-                "You can end or prolong the pause under Settings, \"Pause or move\"",
+                "You can end or extend the pause under Settings, \"Pause or move\"",
             ),
             Self::SourceFailed { .. } => (
                 format!("Try it now: `holdfast domain source {name} --fetch`"),
@@ -453,7 +454,7 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
             Self::BoundReached(bound) => bound_advice(*bound, &name),
             Self::NotAccepting(Obstacle::LargeUser) => (
                 format!(
-                    "Give the nodes more disk space, or end some of its mail: `holdfast mail list --domain {name}`"
+                    "Give the nodes more disk space, or remove some of its mail: `holdfast mail list --domain {name}`"
                 ),
                 "Have the queued mail delivered, purge finished mail, or ask your provider",
             ),
@@ -485,7 +486,7 @@ return Sentence::from("The domain is cancelled, and takes no new mail. What is n
             ),
             Self::HostWaiting { host } => (
                 format!("See `holdfast mail list --domain {}`", host.to_unicode()),
-                "Make sure that this host takes mail",
+                "Make sure that this host accepts mail",
             ),
             Self::SentWaiting { to } => (
                 format!("See `holdfast mail list --domain {}`", to.to_unicode()),
@@ -527,8 +528,8 @@ pub(crate) fn addresses_wait(people: u64) -> String {
         _ => format!("{} people", grouped(people)),
     };
     format!(
-        "No link is mailed to {affected}. The account that entered their private addresses has lost its right to read mail, and \
-         an address could be its own."
+        "No sign-in link is mailed to {affected}. The account that entered their private addresses has lost its right \
+         to read mail, and an address could be its own."
     )
 }
 
@@ -542,7 +543,7 @@ fn bound_text(bound: Bound) -> String {
             "Finished mail that is kept is as large as the quota, so no more can be bounced or discarded by hand.".to_owned()
         }
         Bound::Bounces(wait) => format!(
-            "More than {BOUNCES_PER_HOUR} unproven senders were to be notified in an hour. The last notification waits for {}.",
+            "More than {BOUNCES_PER_HOUR} unauthenticated senders were to be notified in an hour. The last bounce waits for {}.",
             span(wait)
         ),
         Bound::Notices => format!(

@@ -27,7 +27,7 @@ impl Limit {
         let size = exact_bytes(bytes.filter(|bytes| is_small(*bytes))?);
         let what = match self {
             Self::Quota => format!(
-                "the quota is only {size}, so each larger message is rejected for good (552)"
+                "the quota is only {size}, so each larger message is rejected permanently (552)"
             ),
             Self::Step => format!("a step adds only {size} to the quota"),
             Self::Sending => format!("the account can send only {size} an hour"),
