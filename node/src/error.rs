@@ -34,7 +34,7 @@ pub enum ServeError {
     InheritedSockets(String),
     #[error(
         "a socket unit listens on {address} for `{name}`, and this node has no service of that name: clients would \
-         wait for ever. Nothing was started"
+         wait forever. Nothing was started"
     )]
     UnknownSocket { name: String, address: SocketAddr },
     #[error("cannot create the admin socket {path}: {error}")]
@@ -54,7 +54,7 @@ pub enum ServeError {
     #[error("no name server answers at {0} (dns.servers), so this node could not deliver mail")]
     SilentDns(String),
     #[error(
-        "{address} (cluster.address) leads nowhere: {error}. The other nodes would not find this one"
+        "{address} (cluster.address) does not resolve: {error}. The other nodes would not find this one"
     )]
     Address { address: String, error: io::Error },
     #[error("{0} has the data of a node, and had none when this node started")]
@@ -67,7 +67,7 @@ pub enum ServeError {
     #[error(
         "this node stopped its work to leave the cluster, but {seconds} seconds later it is still a member: the \
          removal was interrupted. No mail is lost: this node and the others still have it. After a restart, which \
-         systemd does by itself, the node accepts and delivers mail as before. To remove it, type on another node: \
+         systemd does by itself, the node accepts and delivers mail as before. To remove it, run on another node: \
          holdfast cluster leave {0}",
         seconds = LEAVE_TIME_MAX.as_secs()
     )]

@@ -60,17 +60,18 @@ fn member_checks(cluster: &Cluster) -> [Check; 10] {
         Check::that(
             "quorum",
             cluster.has_quorum(),
-            "there is no leader with a quorum; mail is rejected for now (4xx)",
+            "there is no leader with a quorum; mail is deferred (4xx)",
         ),
         Check::that(
             "commits",
             cluster.commits() || !cluster.has_quorum(),
-            "there is a leader, but entries do not commit, or this node's link or disk is bad; mail is not accepted",
+            "there is a leader, but entries do not commit, or this node's network link or disk is bad; mail is not \
+             accepted",
         ),
         Check::that(
             "self-test",
             cluster.self_test() == SelfTestOutcome::Passed || !cluster.has_quorum(),
-            "the node has not stored and committed a test message lately; `holdfast status` says what it waits for",
+            "the node has not stored and committed a test message recently; `holdfast status` says what it waits for",
         ),
         Check::that(
             "current",

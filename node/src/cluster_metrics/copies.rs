@@ -35,7 +35,7 @@ impl Page<'_, '_> {
         )?;
         self.gauge(
             "bodies_missing",
-            "Bodies that this node lacks and fetches, apart from those of damaged messages",
+            "Stored messages that this node lacks and is fetching, apart from those of damaged messages",
             report.missing as f64,
         )?;
         self.counter(
@@ -45,7 +45,7 @@ impl Page<'_, '_> {
         )?;
         self.gauge_if_known(
             "bodies_scrubbed_timestamp_seconds",
-            "When this node last finished reading all its bodies, in Unix time",
+            "When this node last finished reading all its stored messages, in Unix time",
             report.scrubbed_at.map(|at| at.0 as f64 / 1000.0),
         )
     }

@@ -42,13 +42,13 @@ impl Page<'_, '_> {
         };
         self.labelled(
             "domains",
-            "Domains by their gravest problem",
+            "Domains by their most severe problem",
             "state",
             words.filter_map(of),
         )?;
         self.gauge_if_known(
             "domains_protection_lost",
-            "Domains that were protected, and whose MX records now name no node that takes mail, or a former one",
+            "Domains that were protected, and whose MX records now name no node that accepts mail, or a former one",
             survey.map(|it| it.lost as f64),
         )?;
         let queues = || longest.0.iter();

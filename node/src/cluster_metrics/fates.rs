@@ -73,12 +73,12 @@ impl Page<'_, '_> {
         }
         self.counter(
             "recipients_missed",
-            "Dropped recipients that expired without the notification that their sender expects",
+            "Dropped recipients that expired without the bounce that their sender expects",
             fates.recipients.missed,
         )?;
         self.counter(
             "recipients_reopened",
-            "Recipients that had counted as finished, and were then redelivered or ended in another way",
+            "Recipients that had counted as finished, and were then redelivered or given another outcome",
             fates.recipients.reopened,
         )?;
         self.labelled(
@@ -99,12 +99,13 @@ impl Page<'_, '_> {
         )?;
         self.gauge(
             "missed_messages",
-            "Messages that expired without a notification, until they are redelivered or dismissed",
+            "Messages that expired without a bounce, until they are redelivered or dismissed",
             fates.listed.missed as f64,
         )?;
         self.gauge(
             "receivers_refusing_bounces",
-            "Receivers that refuse bounces to proven senders from all nodes. 0 while they are too few for a problem",
+            "Receivers that refuse bounces to authenticated senders from all nodes. 0 while they are too few for a \
+             problem",
             fates.refusing_receivers as f64,
         )?;
         self.labelled(

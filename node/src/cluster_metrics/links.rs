@@ -12,12 +12,13 @@ impl Page<'_, '_> {
         let as_number = |(name, is_so): (String, bool)| (name, f64::from(is_so));
         self.gauge(
             "raft_commits",
-            "1 while this node can get mail committed. Otherwise mail is rejected for now (4xx)",
+            "1 while this node can get mail committed. Otherwise mail is deferred (4xx)",
             f64::from(cluster.commits() && cluster.self_test() != SelfTestOutcome::Failed),
         )?;
         self.labelled(
             "link_broken",
-            "1 while a peer runs, and the link from this node to it carries no mail, or allows no new connection",
+            "1 while a peer runs, and the network link from this node to it carries no mail, or allows no new \
+             connection",
             "peer",
             cluster.own_links().into_iter().map(as_number),
         )?;
@@ -29,13 +30,14 @@ impl Page<'_, '_> {
         let differing = measured.census.iter().flat_map(|it| it.differing.clone());
         self.labelled(
             "state_differs",
-            "1 if a member's state was not that of most others in the last comparison. Only the leader has this metric",
+            "1 if a member's state differed from that of most others in the last comparison. Only the leader has this \
+             metric",
             "member",
             differing.map(as_number),
         )?;
         self.gauge(
             "stray_nodes",
-            "Clones of members, and nodes of the cluster before a recovery, that this node has lately heard of",
+            "Clones of members, and nodes of the cluster before a recovery, that this node has recently heard of",
             cluster.stray_nodes() as f64,
         )
     }

@@ -197,7 +197,7 @@ impl Page<'_, '_> {
     fn consensus(&mut self, cluster: &Cluster, measured: &Measurements) -> fmt::Result {
         self.gauge(
             "raft_has_quorum",
-            "1 while this node hears from a leader with a quorum. Otherwise mail is rejected for now (4xx)",
+            "1 while this node hears from a leader with a quorum. Otherwise mail is deferred (4xx)",
             f64::from(cluster.has_quorum()),
         )?;
         self.gauge(
@@ -328,7 +328,7 @@ impl Page<'_, '_> {
         )?;
         self.gauge(
             "held_bytes",
-            "Size of the messages in the cluster, in one copy",
+            "Size of the messages in the cluster, counting one copy of each",
             queue.total.bytes as f64,
         )?;
         self.gauge(

@@ -149,7 +149,7 @@ async fn nothing_is_founded_where_something_is_missing() {
         ),
         (
             |config| config.cluster.address = "nowhere.invalid:7400".into(),
-            "nowhere.invalid:7400 (cluster.address) leads nowhere",
+            "nowhere.invalid:7400 (cluster.address) does not resolve",
         ),
         (
             |config| config.dns.servers = vec!["127.0.0.1:1".parse().unwrap()],

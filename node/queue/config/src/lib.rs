@@ -114,7 +114,7 @@ impl Config {
             file: path.to_path_buf(),
             line: Some(line),
             what: "the file is saved in an old encoding, such as Latin-1".to_owned(),
-            fix: Some("save it as UTF-8, or write letters such as ü without their dots".to_owned()),
+            fix: Some("save it as UTF-8, or use only ASCII characters".to_owned()),
         })?;
         Self::parse(&text, path)
     }
@@ -152,9 +152,9 @@ impl Config {
             listen.filter(|at| self.smtp.public_address.is_none() && needs_port_forwarding(**at));
         let warning = |at: &SocketAddr| {
             format!(
-                "senders do not come to {at}, where this node listens, and smtp.public_address is missing: customers \
-                 are told a wrong address, and the node may deliver mail to itself; set it to the address that senders \
-                 connect to, such as {}:{PORT}",
+                "senders do not connect to {at}, where this node listens, and smtp.public_address is missing: \
+                 customers are given a wrong address, and the node may deliver mail to itself; set it to the address \
+                 that senders connect to, such as {}:{PORT}",
                 self.smtp.name
             )
         };

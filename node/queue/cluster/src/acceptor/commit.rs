@@ -28,7 +28,7 @@ const CONFIRMATION_POLL: Duration = Duration::from_millis(25);
 /// How long `Cancel` may take before the outcome stays unknown.
 const CANCEL_TIME_MAX: Duration = Duration::from_secs(20);
 
-const REHEARSAL: &str = "this cluster is a rehearsal of a restore, and takes no mail";
+const REHEARSAL: &str = "this cluster is a rehearsal of a restore, and accepts no mail";
 
 struct Proposal<'a> {
     message: &'a Message,

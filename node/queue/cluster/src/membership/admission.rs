@@ -54,8 +54,8 @@ pub(crate) async fn admit(
     let theirs = request.level.max(1);
     if theirs < level {
         return Err(Status::failed_precondition(format!(
-            "the node's version of Holdfast knows the feature levels up to {theirs}, and this cluster uses level \
-             {level}: install the version that the other nodes run; the invitation is still good"
+            "the node's version of Holdfast supports feature levels up to {theirs}, and this cluster uses level \
+             {level}: install the version that the other nodes run; the invitation is still valid"
         )));
     }
     let member = Member {
@@ -76,7 +76,7 @@ pub(crate) async fn admit(
     ];
     if texts.iter().any(|text| text.len() > TEXT_BYTES_MAX) {
         return Err(Status::invalid_argument(format!(
-            "a name or address of the node is longer than {TEXT_BYTES_MAX} octets; the invitation is still good"
+            "a name or address of the node is longer than {TEXT_BYTES_MAX} octets; the invitation is still valid"
         )));
     }
     let secret_hash = hash(&request.secret);
@@ -85,7 +85,7 @@ pub(crate) async fn admit(
     }
     // Checked before the token is used up, and only for a request with a valid token.
     authority::check_request(&request.certificate_request)
-        .map_err(|e| Status::invalid_argument(format!("{e}; the invitation is still good")))?;
+        .map_err(|e| Status::invalid_argument(format!("{e}; the invitation is still valid")))?;
     check_address(replica, &member).await?;
     check_smtp_name(replica, &member).await?;
     check_profile(replica, &member.name, &request.wan_profile)?;
@@ -175,10 +175,10 @@ async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status>
     let me = &replica.me().name;
     let refused = |why: String| {
         refusal(Advised::new(
-            format!("{why}. The invitation is still good"),
+            format!("{why}. The invitation is still valid"),
             format!(
-                "set cluster.address in the file of {name} to where the other nodes reach it, restart it, and join \
-                 again"
+                "set cluster.address in the configuration file of {name} to where the other nodes reach it, restart \
+                 it, and join again"
             ),
         ))
     };
@@ -200,7 +200,8 @@ async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status>
         // A node that has lost its disk comes back as another member, at the same address.
         if same && answers(replica, &other).await {
             return Err(refused(format!(
-                "the cluster.address of {name} is {address}, where {} answers: its file may have been copied from there",
+                "the cluster.address of {name} is {address}, where {} answers: its configuration file may have been \
+                 copied from there",
                 other.name
             )));
         }
@@ -213,7 +214,7 @@ async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status>
         return Err(refused(why));
     }
     Err(refusal(Advised::new(
-        format!("{why}. The invitation is still good"),
+        format!("{why}. The invitation is still valid"),
         format!(
             "open that port in the firewall of {name} for all other nodes, and join again. If {address} is not \
              this machine, correct cluster.address and restart the node"
@@ -231,13 +232,13 @@ async fn check_smtp_name(replica: &Replica, member: &Member) -> Result<(), Statu
         if is_same && answers(replica, &other).await {
             return Err(refusal(Advised::new(
                 format!(
-                    "{name} has the smtp.name of {other}, {smtp_name}: its file may have been copied from there. The \
-                     invitation is still good",
+                    "{name} has the smtp.name of {other}, {smtp_name}: its configuration file may have been copied \
+                     from there. The invitation is still valid",
                     other = other.name
                 ),
                 format!(
-                    "set another smtp.name in the file of {name}, restart it, and join again. To take over the name, \
-                     stop {other} first, or set the name after {other} has left",
+                    "set another smtp.name in the configuration file of {name}, restart it, and join again. To take \
+                     over the name, stop {other} first, or set the name after {other} has left",
                     other = other.name
                 ),
             )));
@@ -255,10 +256,12 @@ fn check_profile(replica: &Replica, name: &str, theirs: &str) -> Result<(), Stat
     Err(refusal(Advised::new(
         format!(
             "{name} has the wan_profile {theirs}, and {} has {ours}: all nodes need the same. The invitation is still \
-             good",
+             valid",
             replica.me().name
         ),
-        format!("set wan_profile = \"{ours}\" in the file of {name}, restart it, and join again"),
+        format!(
+            "set wan_profile = \"{ours}\" in the configuration file of {name}, restart it, and join again"
+        ),
     )))
 }
 
@@ -318,7 +321,7 @@ async fn is_invited(
     }
     let Ok(_slot) = waiting.try_acquire() else {
         return Err(Status::resource_exhausted(
-            "too many nodes are asking to join at this node now; the invitation is still good, try \
+            "too many nodes are asking to join at this node now; the invitation is still valid, try \
              again in a minute",
         ));
     };
@@ -399,7 +402,7 @@ mod tests {
         for (request, expected) in [
             (
                 at(&replica.me().cluster_address),
-                "answers: its file may have been copied",
+                "answers: its configuration file may have been copied",
             ),
             (at("127.0.0.1:1"), "cannot connect to 127.0.0.1:1"),
             (
@@ -412,7 +415,7 @@ mod tests {
             let refused = admit(replica, &waiting, request).await;
             let refused = refused.unwrap_err();
             assert!(refused.message().contains(expected), "{refused}");
-            assert!(refused.message().contains("still good"), "{refused}");
+            assert!(refused.message().contains("still valid"), "{refused}");
         }
         let joined = admit(replica, &waiting, request([2; 16], &there));
         let joined = joined.await.unwrap();

@@ -52,7 +52,7 @@ pub(crate) fn obstacle(view: &View) -> Result<Option<String>, KvError> {
 /// The message of a node that is too old for a cluster of this level.
 pub(crate) fn too_old(level: u32) -> String {
     format!(
-        "this version of Holdfast knows the feature levels up to {}, and the cluster uses level {level}; its data \
+        "this version of Holdfast supports feature levels up to {}, and the cluster uses level {level}; its data \
          is untouched; install the version that the other nodes run",
         known()
     )

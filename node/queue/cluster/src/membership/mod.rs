@@ -101,7 +101,8 @@ fn no_quorum() -> Advised {
     Advised::new(
         "there is no quorum, and without one no node can be replaced or removed. What was acknowledged is safe on the \
          nodes' disks; nothing was changed",
-        "bring back a node; if too many are lost for good, see the runbook HoldfastNoQuorum: holdfast cluster recover",
+        "bring back a node; if too many are permanently lost, see the runbook HoldfastNoQuorum: holdfast cluster \
+         recover",
     )
 }
 

@@ -153,12 +153,12 @@ fn silent_learner(replica: &Replica, member: &Member, why: &str) -> Advised {
     Advised::new(
         format!(
             "{}, which leads, gets no answer from {name} at {cluster_address}: {why}. {name} is a member already and \
-             does not vote yet; the leader goes on trying",
+             does not vote yet; the leader keeps trying",
             replica.me().name
         ),
         format!(
-            "let TCP through to {cluster_address}, or correct cluster.address in the file of {name} and restart it; \
-             then look at `holdfast cluster status`"
+            "allow TCP to {cluster_address}, or correct cluster.address in the configuration file of {name} and \
+             restart it; then look at `holdfast cluster status`"
         ),
     )
 }

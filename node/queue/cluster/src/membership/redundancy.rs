@@ -93,7 +93,7 @@ pub fn may_spare(replica: &Replica, reports: &[NodeReport], node: NodeId) -> Res
         return Err(Advised::new(
             format!(
                 "{name} may have the last good copy of a message: the other nodes are still checking or fetching \
-                 their bodies. Nothing was changed"
+                 their stored messages. Nothing was changed"
             ),
             "wait until `holdfast status` calls them ready; then try again",
         ));

@@ -96,7 +96,7 @@ fn check_quorum(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(
         .unzip();
     Err(Advised::new(
         format!(
-            "{}: without {without} only {good} of {all} voters could be counted on, and {quorum} are needed to accept \
+            "{}: without {without} only {good} of {all} voters would be healthy, and {quorum} are needed to accept \
              mail. Nothing was changed",
             what.join(", ")
         ),
@@ -218,7 +218,7 @@ mod tests {
             let why = leaves(nodes).unwrap_err().text();
             assert!(why.starts_with(what), "{why}");
             assert!(
-                why.contains("without n1 only 1 of 2 voters could be counted on, and 2 are needed"),
+                why.contains("without n1 only 1 of 2 voters would be healthy, and 2 are needed"),
                 "{why}"
             );
             assert!(why.contains(&format!("\nfix: {fix}")), "{why}");

@@ -209,7 +209,7 @@ async fn check_replacement(replica: &Replica, dead: NodeId, new: NodeId) -> Resu
         return Err(Advised::new(
             format!("{dead} answers and has disk space, so it is not lost; it was not removed"),
             format!(
-                "to take it out for good: holdfast cluster leave {dead}; for work on its machine: holdfast node drain \
+                "to remove it permanently: holdfast cluster leave {dead}; for work on its machine: holdfast node drain \
                  {dead}"
             ),
         ));

@@ -105,8 +105,8 @@ pub(crate) async fn stop_when_found(replica: Replica) {
 
 fn reason(details: &str) -> String {
     format!(
-        "this node's history differs from the leader's: {details}. The disk of another node was probably set back. This \
-         node's data is unchanged, and may have mail that the other nodes lack: keep it, and follow the runbook \
+        "this node's history differs from the leader's: {details}. The disk of another node was probably rolled back. \
+         This node's data is unchanged, and may have mail that the other nodes lack: keep it, and follow the runbook \
          HoldfastStatesDiffer"
     )
 }

@@ -134,7 +134,7 @@ impl Service {
             .unwrap_or_default();
         format!(
             "two processes claim to be {name}: {me} has reached one at {address}, and refuses {second}. Stop the \
-             copy, and let the address of {name} lead to the machine that stays",
+             copy, and point the address of {name} at the machine that stays",
             me = self.replica.me.name
         )
     }

@@ -10,7 +10,7 @@ use crate::Domain;
 use crate::routing::route::Exchanger;
 use crate::routing::sts::Mode;
 
-const LOOK_AGAIN: &str = "look again; if it stays so, look at the name servers of its domain";
+const LOOK_AGAIN: &str = "check again; if it persists, check the name servers of its domain";
 
 /// All findings, the worst first.
 pub fn judge(evidence: &Evidence) -> Vec<Finding> {
@@ -73,7 +73,7 @@ pub(super) fn usable_records(evidence: &Evidence) -> Result<&[Exchanger], Findin
     Err(match &evidence.mail {
         Mail::Unknown(why) => Finding::fault(
             format!("the DNS cannot be asked for the MX records of {domain}: {why}"),
-            "look at the name servers of the domain, and at this node's resolver",
+            "check the name servers of the domain, and this node's resolver",
         ),
         Mail::NoDomain => Finding::fault(
             format!("{domain} does not exist in the DNS"),
@@ -85,7 +85,7 @@ pub(super) fn usable_records(evidence: &Evidence) -> Result<&[Exchanger], Findin
         ),
         // RFC 7505 section 3: a single record with a null host.
         Mail::Exchangers(list) if list.iter().any(|mx| is_null(&mx.host)) => Finding::fault(
-            format!("{domain} says that it takes no mail at all (null MX, RFC 7505)"),
+            format!("{domain} says that it accepts no mail at all (null MX, RFC 7505)"),
             "remove the record `MX 0 .` and add the lines of `domain dns`",
         ),
         Mail::Exchangers(list) => return Ok(list),
@@ -95,7 +95,7 @@ pub(super) fn usable_records(evidence: &Evidence) -> Result<&[Exchanger], Findin
 pub(super) fn former_node(host: &str) -> Finding {
     Finding::fault(
         format!(
-            "the MX host {host} is no node of ours any more: senders may bring mail to a stranger"
+            "the MX host {host} is no longer a node of ours: senders may deliver mail to a stranger"
         ),
         "remove that record, and add the lines of `domain dns`",
     )
@@ -111,7 +111,7 @@ pub(super) fn no_node(domain: &Domain) -> Finding {
 pub(super) fn untrusted((host, rule): &(String, &'static str)) -> Finding {
     Finding::fault(
         format!(
-            "{rule} does not admit the certificate of our node {host}: senders that heed it bring no mail there"
+            "{rule} does not allow the certificate of our node {host}: senders that enforce it deliver no mail there"
         ),
         "name the node as `domain dns` does; the operator must give it a certificate for that name, and publish the \
          right TLSA records or none",
@@ -120,7 +120,10 @@ pub(super) fn untrusted((host, rule): &(String, &'static str)) -> Finding {
 
 pub(super) fn not_in_policy(domain: &Domain, mode: Mode, missing: &[&str]) -> Finding {
     let (weight, what) = match mode {
-        Mode::Enforce => (Weight::Fault, "senders that heed it bring no mail there"),
+        Mode::Enforce => (
+            Weight::Fault,
+            "senders that enforce it deliver no mail there",
+        ),
         _ => (
             Weight::Warning,
             "once its mode is enforce, no mail comes there",
@@ -240,7 +243,7 @@ fn check_in_service(evidence: &Evidence, found: &mut Vec<Finding>) {
     if !named.is_empty() && named.iter().all(is_out) {
         found.push(Finding::fault(
             format!(
-                "our own {} cannot take mail now, and the MX records of {} name no other node",
+                "our own {} cannot accept mail now, and the MX records of {} name no other node",
                 named.join(" and "),
                 evidence.domain
             ),

@@ -103,7 +103,7 @@ fn a_domain_is_protected_by_the_nodes_that_senders_can_use() {
     has(
         &|it| it.untrusted = vec![(node(), "DANE")],
         0,
-        "DANE does not admit",
+        "DANE does not allow",
     );
     has(
         &|it| drop(it.hosts.insert(node(), Host::default())),
@@ -163,7 +163,7 @@ fn each_fault_is_found_and_has_a_fix() {
             with_mail(Mail::Unknown("time out".into())),
             "cannot be asked",
         ),
-        (with_mail(mx(&[(0, ".")])), "takes no mail at all"),
+        (with_mail(mx(&[(0, ".")])), "accepts no mail at all"),
         (
             with_mail(mx(&[(10, "mail.a.example")])),
             "no mail comes here",
@@ -385,12 +385,12 @@ fn a_zone_needs_a_node_that_takes_mail_and_no_name_that_was_given_up() {
     };
     let (primary, mx1) = ((10, "mail.a.example"), (20, "mx1.ours.example"));
     let alone = faults(&down(mx(&[primary, mx1])));
-    assert!(alone[0].starts_with("our own mx1.ours.example cannot take mail"));
+    assert!(alone[0].starts_with("our own mx1.ours.example cannot accept mail"));
     let two = down(mx(&[primary, mx1, (20, "mx2.ours.example")]));
     assert!(judge(&two).iter().all(|it| it.weight != Weight::Fault));
 
     let mut old = changed(|it| it.mail = mx(&[primary, mx1, (20, "mx0.ours.example")]));
-    assert!(faults(&old)[0].contains("mx0.ours.example is no node of ours any more"));
+    assert!(faults(&old)[0].contains("mx0.ours.example is no longer a node of ours"));
     let mx2 = old.hosts["mx2.ours.example"].clone();
     old.hosts.insert("mx0.ours.example".to_owned(), mx2);
     assert!(faults(&old).is_empty(), "the name leads to another node");

@@ -182,7 +182,7 @@ async fn step_down(
     Err(MembershipError::InDoubt(Advised::new(
         format!(
             "{} was asked to lead and does not yet, after {} s. No mail is accepted until a node is elected, which \
-             takes some seconds where a quorum of the voters can reach each other. What was accepted is safe",
+             takes a few seconds if a quorum of the voters can reach each other. What was accepted is safe",
             name_of(replica, successor),
             wait_max.as_secs()
         ),

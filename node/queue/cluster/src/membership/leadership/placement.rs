@@ -143,7 +143,7 @@ pub(crate) async fn run(replica: Replica) {
                 if better.is_nearer {
                     "which is nearer"
                 } else {
-                    "whose line loses fewer packets"
+                    "whose network link loses fewer packets"
                 },
                 better.wait_then.as_millis(),
                 better.wait_now.as_millis()
