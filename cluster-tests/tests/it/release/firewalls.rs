@@ -133,7 +133,8 @@ fn incoming_port_25_is_closed(servers: &[Server], mailbox: &Mailbox) {
 
     // From here on, no command asks for a check.
     on_all(servers, &format!("echo {} >{CLOCK}", 11 * 60 * 1000));
-    let degraded = "Degraded: mx1, mx2, mx3 unreachable on port 25, so senders do not get in. The cluster can lose 1 node";
+    let degraded = "Degraded: mx1, mx2, mx3 unreachable on port 25, so senders cannot connect. The cluster can lose 1 \
+        node";
     wait_until_it_says(any, "holdfast status", degraded);
     wait_until_it_says(any, "holdfast domain list", " unprotected");
     mail_with("is unreachable on port 25");

@@ -92,7 +92,7 @@ fn setup_is_repeated_after_each_mistake(server: &Server) {
         "echo 'history.keep = \"7d\"' >>{FILE}; cat {FILE}"
     ));
     fails(server, "holdfast setup mx2.holdfast.example", "smtp.name");
-    assert!(enter(server, SETUP).contains("no spare"));
+    assert!(enter(server, SETUP).contains("cannot tolerate a node failure"));
     assert_eq!(server.must(&format!("cat {FILE}")), file);
 
     server.must(&format!("mv {FILE} /root/file"));

@@ -34,7 +34,7 @@ fn mail_goes_to_the_exchangers_that_are_better_than_ours_and_never_round_in_a_lo
         let refused = sandbox.ask("n1", &by_mx);
         let why = String::from_utf8_lossy(&refused.stderr).into_owned();
         assert!(
-            !refused.status.success() && why.contains("round in a loop"),
+            !refused.status.success() && why.contains("mail would loop"),
             "{why}"
         );
         let better = "example.test. MX 10 mail.example.test.\nmail.example.test. A 127.0.0.25\n";

@@ -53,13 +53,13 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
         let check = ["domain", "check", DOMAIN];
         let found = said(&sandbox, &check);
         assert!(
-            found.contains("n3.holdfast.test cannot take mail"),
+            found.contains("n3.holdfast.test cannot accept mail"),
             "{found}"
         );
         assert!(found.contains("n3.holdfast.test is down"), "{found}");
         let reported = said(&sandbox, &["cluster", "leave", "n3", "--dry-run"]);
         assert!(
-            reported.contains("no node takes mail for 1 domain: example.test"),
+            reported.contains("no node accepts mail for 1 domain: example.test"),
             "{reported}"
         );
         wait_for("the removal", || {
@@ -91,7 +91,7 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
         assert_eq!(subjects(&primary.wait_for(1)), ["private"]);
         let found = said(&sandbox, &check);
         assert!(
-            found.contains("n3.holdfast.test is no node of ours"),
+            found.contains("n3.holdfast.test is no longer a node of ours"),
             "{found}"
         );
 
