@@ -1,4 +1,4 @@
-//! Why a node does not start, or why it stopped, and what to type then.
+//! Why a node does not start, or why it stopped, and what to run then.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -82,7 +82,7 @@ impl Desk {
     /// Whether a domain shows that its bounces wait for their turn.
     pub fn bounces_wait(&self, domain: &str) -> bool {
         let problems = self.must(&["domain", "show", domain])["problems"].to_string();
-        problems.contains("The last notification waits")
+        problems.contains("The last bounce waits")
     }
 
     /// All listed mail, according to one node.

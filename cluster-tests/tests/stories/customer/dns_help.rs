@@ -66,7 +66,7 @@ fn a_customer_enters_our_lines_and_every_node_looks_whether_they_are_right() {
                 "example.test. MX 10 mail.example.test.",
                 "no mail comes here",
             ),
-            ("example.test. MX 0 .", "takes no mail at all"),
+            ("example.test. MX 0 .", "accepts no mail at all"),
             (
                 "example.test. MX 10 www.example.test.\nwww.example.test. CNAME mail.example.test.
              example.test. MX 20 n1.holdfast.test.",

@@ -41,7 +41,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
         let page = browser.open(LAPTOP, true);
         sign_in(&page, &at);
         page.go(&format!("{at}/d/{DOMAIN}/mail"));
-        page.expect("the sender will not be told: the sender address looks forged");
+        page.expect("the sender will not be notified: the sender address looks forged");
         page.look("12-not-told", [PHONE, LAPTOP]);
 
         pass(&sandbox, "121h");
@@ -63,7 +63,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
         let phone = browser.open(PHONE, false);
         for (page, name) in [(&page, "laptop"), (&phone, "phone")] {
             sign_in(page, &at);
-            page.expect("2 messages expired, and no sender was told");
+            page.expect("2 messages expired, and no sender was notified");
             page.picture(&format!("13-missed-{name}"));
             page.click(".notice.bad a");
             page.expect("<b>Cheap</b> watches");
@@ -77,7 +77,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
         assert_eq!(subjects(&mailbox.wait_for(1)), ["Your offer of Monday"]);
 
         phone.go(&format!("{at}/d/{DOMAIN}"));
-        phone.expect("1 message expired, and no sender was told");
+        phone.expect("1 message expired, and no sender was notified");
         phone.press("Dismiss");
         phone.expect("1 message dismissed");
         api.wait_until("queued", 0);

@@ -125,10 +125,10 @@ fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
         page.click(ONE_DAY);
         page.press("Save");
         page.expect("affects 3 queued messages");
-        page.expect("A day of grace keeps 3 messages");
+        page.expect("A one-day grace period keeps 3 messages");
         page.picture("19-grace-settings");
         page.go(&format!("{at}/d/{DOMAIN}"));
-        page.expect("A day of grace keeps 3 messages");
+        page.expect("A one-day grace period keeps 3 messages");
         page.picture("20-grace-overview");
         let domain = api.get("");
         assert_eq!(

@@ -92,7 +92,7 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
         views.show(
             &sandbox,
             ("unprotected", "red"),
-            "n3.holdfast.test cannot take mail",
+            "n3.holdfast.test cannot accept mail",
         );
         hook.wait_for("/", "domain.unprotected");
         let status = sandbox.status_of("n1").expect("a status");

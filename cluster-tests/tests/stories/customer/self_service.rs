@@ -299,7 +299,7 @@ fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
         phone.expect("Sign out");
         wait_for_notice(
             &elsewhere,
-            "A colleague has got an account for example.test",
+            "A colleague now has an account for example.test",
             1,
         );
         assert_eq!(

@@ -95,7 +95,7 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
         let (_, code) = link.split_once("code=").expect("a code");
         let phone = browser.open(PHONE, true);
         phone.go(&link);
-        phone.expect("First show that the domain is yours");
+        phone.expect("First prove that the domain is yours");
         phone.press("Check now");
         phone.expect("has no TXT record");
         phone.picture("order-1-unproven");

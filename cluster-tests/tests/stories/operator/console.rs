@@ -397,7 +397,7 @@ fn runs_a_drill(sandbox: &Sandbox, page: &Page<'_>, at: &str) {
     look(page, "running", "Under way");
     let drill = page.url();
     page.go(at);
-    page.expect("No mail waits");
+    page.expect("The queue is empty");
     page.expect("0 queued now");
     page.go(&drill);
     page.press("Stop the drill");

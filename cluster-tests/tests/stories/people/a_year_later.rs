@@ -119,8 +119,8 @@ fn the_administrator_leaves(company: &mut Company, page: &Page<'_>) {
     company.add_account("successor", DOMAIN);
     let said = company.must(&["account", "remove", company.admin, "--yes"])["effects"].to_string();
     for words in [
-        "have ended",
-        "Automatic links stay on",
+        "are revoked",
+        "Automatic sign-in links stay on",
         "Single sign-on is off",
         "--keep-private-addresses",
     ] {
@@ -134,7 +134,7 @@ fn the_administrator_leaves(company: &mut Company, page: &Page<'_>) {
     page.expect("anna@home.test");
     look(page, "addresses-wait");
     page.press("Keep all these addresses");
-    page.expect("get links again");
+    page.expect("get sign-in links again");
     company.choose_issuer();
 }
 

@@ -139,7 +139,7 @@ fn schedule_from_wire(
     })
 }
 
-/// Checks what the ledger checks too, with errors that say what to type.
+/// Checks what the ledger checks too, with errors that say what to run.
 fn check_schedule(name: &str, every_ms: u64) -> Result<(), Error> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if !(1..=PLAN_NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {

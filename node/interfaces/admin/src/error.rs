@@ -45,7 +45,7 @@ pub(crate) fn status_with(code: Code, error: &Error) -> Status {
     status
 }
 
-/// What has happened, and a line `fix: …` with what to type.
+/// What has happened, and a line `fix: …` with what to run.
 pub fn text_for_operators(error: &Error) -> String {
     error.for_operators().text()
 }

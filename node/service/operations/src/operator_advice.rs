@@ -6,7 +6,7 @@ use holdfast_mail::Advised;
 use crate::{Error, Fix};
 
 impl Error {
-    /// What has happened, and what to type.
+    /// What has happened, and what to run.
     pub fn for_operators(&self) -> Advised {
         let why = &self.why;
         let fix = match (&self.fix, self.reason) {

@@ -106,7 +106,7 @@ impl Stage {
             .lines()
             .filter_map(|l| l.strip_prefix("    "))
             .collect();
-        assert!(!lines.is_empty(), "{} says what to type", page.name);
+        assert!(!lines.is_empty(), "{} says what to run", page.name);
         let mut before = page.before.iter().peekable();
         for line in lines {
             let is_elsewhere =

@@ -1,4 +1,4 @@
-//! Tells what a shorter queue lifetime does to queued mail, and what to type about it.
+//! Tells what a shorter queue lifetime does to queued mail, and what to run about it.
 //!
 //! Mail that the new lifetime would end gets a day of grace, in which the operator can undo a mistaken change.
 

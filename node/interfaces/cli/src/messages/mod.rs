@@ -189,7 +189,7 @@ async fn dispatch(global: &Global, command: Mail, output: Output) -> Result<(), 
     decide::run(&mut client, how, decision, output).await
 }
 
-/// Refuses a domain or an address in the place of an id, and says what to type.
+/// Refuses a domain or an address in the place of an id, and says what to run.
 fn check_ids(verb: &str, ids: &[String]) -> Result<(), Failure> {
     for text in ids.iter().filter(|text| text.parse::<MessageId>().is_err()) {
         let verb = if verb == "show" { "list" } else { verb };

@@ -88,7 +88,7 @@ impl Data {
         Failure::new(what, error).fix(format!("chown -R {} {}", self.owner, dir.display()))
     }
 
-    /// Refuses a data directory that cannot be renamed, and says what to type instead.
+    /// Refuses a data directory that cannot be renamed, and says what to run instead.
     pub(crate) fn check_renamable(&self, failed: &str) -> Result<(), Failure> {
         // An old kernel does not report mount points. Then the rename itself fails later.
         let found = statx(CWD, &self.dir, AtFlags::empty(), StatxFlags::empty());

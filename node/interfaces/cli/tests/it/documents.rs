@@ -91,7 +91,7 @@ fn every_alert_has_its_page_and_every_page_its_alert() {
     assert_eq!(alerts, pages);
     for page in pages {
         let text = read(&format!("ops/runbooks/{page}"));
-        for part in ["What is wrong", "What is safe", "What to type"] {
+        for part in ["What is wrong", "What is safe", "What to run"] {
             assert!(text.contains(&format!("\n## {part}\n")), "{page}: {part}");
         }
     }

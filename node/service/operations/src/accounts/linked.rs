@@ -41,7 +41,7 @@ pub enum Refused {
     #[error("{0}")]
     Unvouched(Unvouched),
     #[error(
-        "No account is linked to this sign-in. Sign in with your password, and link your account under Company sign-in."
+        "No account is linked to this sign-in. Sign in with your password, and link your account under Single sign-on."
     )]
     NotLinked,
     #[error("This sign-in or this account is linked already. Unlink it first.")]

@@ -62,7 +62,7 @@ pub fn set<'a>(
     })
 }
 
-/// Checks what the ledger checks too, with errors that say what to type.
+/// Checks what the ledger checks too, with errors that say what to run.
 fn check(name: &str, change: &PlanChange, known: Option<&Plan>) -> Result<(), Error> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     // `--plan none` removes a domain from its plan.

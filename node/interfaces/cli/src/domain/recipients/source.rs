@@ -94,7 +94,7 @@ pub(crate) async fn run(
         let is_new = |it: &wire::Source| it.fetched_at_ms == 0 && it.error.is_empty();
         if !is_first && set.source.as_ref().is_some_and(is_new) {
             eprintln!(
-                "A new secret, client certificate, `--every` or `--whole` leaves the feed of people as it is. Any other change ends it, and the customer can allow it again under Inboxes, \"Import people\"."
+                "A new secret, client certificate, `--every` or `--whole` leaves the feed of people as it is. Any other change ends it, and the customer can allow it again under Inboxes, \"Import users\"."
             );
         }
         if asked.whole && set.source.as_ref().is_some_and(|it| !it.whole) {

@@ -227,14 +227,14 @@ mod tests {
             panic!("{row:?}");
         };
         assert!(first.starts_with("a@x.test, b@x.test, c@x.test: On hold"));
-        assert!(warning.ends_with("not be told: the sender address looks forged."));
+        assert!(warning.ends_with("not be notified: the sender address looks forged."));
         assert!(last.starts_with("d@x.test: On hold"), "{last}");
     }
 
     #[test]
     fn a_row_says_why_its_sender_was_not_told_and_that_its_content_was_evicted() {
         let (mut row, deliveries) = after(Disposal::Bounce);
-        assert!(texts(notes(&row, &deliveries, None))[0].contains("The sender was not told: "));
+        assert!(texts(notes(&row, &deliveries, None))[0].contains("The sender was not notified: "));
         row.stage = holdfast_operations::mail_search::Stage::Finished {
             content: Content::Evicted,
             listed_until: Timestamp(0),
@@ -252,7 +252,7 @@ mod tests {
         assert!(said(None).contains("On hold, because"));
         let rest = said(Some(&deliveries[0].says.cause));
         assert!(
-            !rest.contains("On hold") && rest.contains("will not be told"),
+            !rest.contains("On hold") && rest.contains("will not be notified"),
             "{rest}"
         );
     }

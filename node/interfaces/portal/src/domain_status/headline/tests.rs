@@ -336,7 +336,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_whatever_else_happens() {
         assert!(
             summary
                 .says()
-                .contains("3 messages expired, and no sender was told")
+                .contains("3 messages expired, and no sender was notified")
         );
     }
 }

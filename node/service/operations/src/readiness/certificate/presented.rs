@@ -23,7 +23,7 @@ struct Presented<'a> {
     host: &'a str,
     /// DER, the node's own certificate first. Empty: the node has made a self-signed one.
     chain: &'a [Bytes],
-    /// What to type for a better certificate.
+    /// What to run for a better certificate.
     fix: &'a str,
 }
 
