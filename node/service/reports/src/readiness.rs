@@ -1,5 +1,7 @@
 //! The answer to `holdfast doctor --cluster`: the checks of `operations/src/readiness/`, and what the status shows.
 
+use std::collections::BTreeMap;
+
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::level;
@@ -97,25 +99,43 @@ fn spare(status: &report::StatusReply) -> Finding {
     if by_quorum.regions > 0 {
         return Spare.good("", found);
     }
-    let fix = match without_region(&status.nodes) {
-        _ if has_unfit => SEE_WHY,
-        Some(names) if status.nodes.len() >= 3 => {
-            let fix = "say where each stands: set `region` in its file, and restart it, one node at a time";
-            return Spare.fault(
-                "",
-                format!("{found}, but no region is set for {names}"),
-                fix,
-            );
-        }
-        _ => "put nodes into three regions: holdfast cluster invite",
-    };
-    Spare.fault("", found, fix)
+    if has_unfit {
+        return Spare.fault("", found, SEE_WHY);
+    }
+    if by_quorum.nodes == 0 {
+        let fix = "run three nodes, in three regions: holdfast cluster invite";
+        return Spare.fault("", found, fix);
+    }
+    match without_region(&status.nodes) {
+        Some(names) => Spare.advice(
+            "",
+            format!("{found}, but no region is set for {names}"),
+            "set `region` in the configuration file of each, and restart one node at a time",
+        ),
+        None => Spare.advice("", found, spread_fix(&status.nodes)),
+    }
+}
+
+/// How to place the nodes so that a majority outlives any region.
+fn spread_fix(nodes: &[report::NodeStatus]) -> String {
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    for node in nodes {
+        *sizes.entry(&node.region).or_default() += 1;
+    }
+    match sizes.iter().max_by_key(|(_, size)| **size) {
+        Some((region, size)) if sizes.len() >= 3 => format!(
+            "{region} has {size} of {} nodes, and more than half must survive: add a node in another region, or remove one in \
+             {region}",
+            nodes.len()
+        ),
+        _ => "put nodes into three regions: holdfast cluster invite".to_owned(),
+    }
 }
 
 fn reported(finding: Finding) -> report::ReadinessFinding {
     let verdict = match finding.verdict {
         Verdict::Good => readiness_finding::Verdict::Good,
-        Verdict::Warning { .. } => readiness_finding::Verdict::Warning,
+        Verdict::Advice { .. } => readiness_finding::Verdict::Advice,
         Verdict::Fault { .. } => readiness_finding::Verdict::Fault,
         Verdict::NotTried { .. } => readiness_finding::Verdict::NotTried,
     };
@@ -160,11 +180,11 @@ mod tests {
     }
 
     #[test]
-    fn a_ready_cluster_has_probed_links_and_can_lose_a_region() {
+    fn a_ready_cluster_has_probed_links_and_can_lose_a_node() {
         assert_eq!(verdicts(|_| {}), "good good good good");
         assert_eq!(
             verdicts(|it| it.region = "a".into()),
-            "good good good fault"
+            "good good good advice"
         );
         assert_eq!(verdicts(|it| it.level = 7), "good good not_tried good");
         let silent = verdicts(|it| (it.reachable, it.spare) = (false, false));
@@ -173,5 +193,18 @@ mod tests {
             (it.broken_links, it.spare) = (vec![report::BrokenLink::default()], false)
         });
         assert_eq!(broken, "good good fault fault");
+    }
+
+    #[test]
+    fn a_cluster_in_three_regions_is_not_told_to_get_three_regions() {
+        let fix = |regions: &str| {
+            let node = |region: char| report::NodeStatus {
+                region: region.into(),
+                ..report::NodeStatus::default()
+            };
+            spread_fix(&Vec::from_iter(regions.chars().map(node)))
+        };
+        assert!(fix("aab").starts_with("put nodes into three regions"));
+        assert!(fix("abbc").starts_with("b has 2 of 4 nodes"));
     }
 }

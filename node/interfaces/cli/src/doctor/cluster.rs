@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cli::Global;
 use crate::client;
 use crate::failure::{Exit, Failure};
-use crate::output::{self, Output, non_empty, plain};
+use crate::output::{Output, non_empty, plain};
 
 /// The node ends its checks after a minute.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
@@ -21,7 +21,7 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<Exit, Failure> {
     let mut node = client::connect(global).await?;
-    output.remark("The nodes try each step. This can take a minute.");
+    output.remark("The nodes are checking the cluster. This can take a minute.");
     let asked = node.check_readiness(ReadinessRequest { server });
     let failed = "the cluster was not checked";
     let report = client::answer_within(ANSWER_TIME_MAX, failed, asked).await?;
@@ -38,7 +38,7 @@ pub(super) async fn run(
 /// an incoming port 25 that the other nodes cannot try.
 fn is_ready(findings: &[ReadinessFinding]) -> bool {
     let is_settled = |finding: &ReadinessFinding| match finding.verdict() {
-        Verdict::Good | Verdict::Warning => true,
+        Verdict::Good | Verdict::Advice => true,
         Verdict::Fault => false,
         Verdict::NotTried => {
             is_untested_port(finding)
@@ -56,7 +56,7 @@ fn is_untested_port(finding: &ReadinessFinding) -> bool {
 fn word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Good => "good",
-        Verdict::Warning => "warning",
+        Verdict::Advice => "advice",
         Verdict::Fault => "fault",
         Verdict::NotTried => "not_tried",
     }
@@ -75,11 +75,11 @@ fn as_json(findings: &[ReadinessFinding]) -> Value {
     json!({"good": is_ready(findings), "findings": Vec::from_iter(each)})
 }
 
-/// Faults come first, then warnings and what was not tried, and last one line for all that is good. Findings with the same fix share it.
+/// Faults come first, then what was not tested and advice, and last one line for all that is good. Findings with the same fix share it.
 fn as_text(findings: &[ReadinessFinding]) -> String {
     let with = |verdict| findings.iter().filter(move |it| it.verdict() == verdict);
     let left = Vec::from_iter(
-        [Verdict::Fault, Verdict::Warning, Verdict::NotTried]
+        [Verdict::Fault, Verdict::NotTried, Verdict::Advice]
             .into_iter()
             .flat_map(with),
     );
@@ -91,35 +91,56 @@ fn as_text(findings: &[ReadinessFinding]) -> String {
     // A good line about the domains can count some that are not protected.
     let (domains, good): (Vec<_>, Vec<_>) =
         with(Verdict::Good).partition(|it| it.subject == Subject::Domains.word());
-    let mut subjects = Vec::from_iter(good.iter().map(|it| plain(&it.subject)));
-    subjects.retain(|subject| left.iter().all(|it| it.subject != *subject));
+    let mut subjects = Vec::from_iter(good.into_iter().map(label));
+    subjects.retain(|subject| left.iter().all(|it| label(it) != *subject));
     subjects.dedup();
     lines.extend(domains.into_iter().map(line));
     lines.extend((!subjects.is_empty()).then(|| format!("good       {}", subjects.join(", "))));
     format!("{}\n\n{}", lines.join("\n"), summary(findings))
 }
 
+/// The subject as people read it.
+fn label(finding: &ReadinessFinding) -> String {
+    match finding.subject.as_str() {
+        subject if subject == Subject::Spare.word() => "redundancy".to_owned(),
+        subject => plain(subject),
+    }
+}
+
 fn line(finding: &ReadinessFinding) -> String {
-    let verdict = word(finding.verdict()).replace('_', " ");
-    let (subject, found) = (plain(&finding.subject), plain(&finding.found));
+    let verdict = match finding.verdict() {
+        Verdict::NotTried => "untested",
+        verdict => word(verdict),
+    };
+    let (subject, found) = (label(finding), plain(&finding.found));
     format!("{verdict:<9}  {subject:<11}  {found}")
 }
 
+/// Findings of several nodes count once if they have the same subject.
 fn summary(findings: &[ReadinessFinding]) -> String {
-    let count = |verdict: Verdict| findings.iter().filter(|it| it.verdict() == verdict).count();
+    let subjects = |verdict: Verdict| {
+        let with_it = findings.iter().filter(|it| it.verdict() == verdict);
+        let mut subjects = Vec::from_iter(with_it.map(label));
+        subjects.dedup();
+        subjects.join(", ")
+    };
     let untested = findings.iter().filter(|it| is_untested_port(it));
     let untested = Vec::from_iter(untested.map(|it| plain(&it.of))).join(", ");
-    match (count(Verdict::Fault), count(Verdict::NotTried)) {
-        _ if is_ready(findings) && !untested.is_empty() => format!(
+    let faults = subjects(Verdict::Fault);
+    if !faults.is_empty() {
+        format!("Not ready. To fix: {faults}.")
+    } else if !is_ready(findings) {
+        let untested = subjects(Verdict::NotTried);
+        format!("Not known to be ready. No fault was found, but this is untested: {untested}.")
+    } else if !untested.is_empty() {
+        format!(
             "Ready, but it is untested whether senders reach port 25 of {untested}. Test that from another network: \
              swaks --server MX-NAME --quit-after banner"
-        ),
-        _ if is_ready(findings) => "Ready: all that the nodes can try is good.".to_owned(),
-        (0, untried) => format!("Not known to be ready: no fault, {untried} not tried."),
-        (faults, untried) => {
-            let faults = output::count(faults as u64, "fault");
-            format!("Not ready: {faults}, {untried} not tried.")
-        }
+        )
+    } else if subjects(Verdict::Advice).is_empty() {
+        "Ready: no fault was found.".to_owned()
+    } else {
+        "Ready: no fault was found. The advice above is optional.".to_owned()
     }
 }
 
@@ -128,17 +149,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ready_says_which_ports_are_untested_and_a_warning_does_not_prevent_it() {
+    fn ready_says_which_ports_are_untested_and_advice_does_not_prevent_it() {
         let inbound = |(of, verdict): (&str, Verdict)| ReadinessFinding {
             subject: "inbound".into(),
             of: of.into(),
             verdict: verdict.into(),
             ..ReadinessFinding::default()
         };
-        let text = as_text(&[("n1", Verdict::Warning), ("n2", Verdict::NotTried)].map(inbound));
+        let text = as_text(&[("n1", Verdict::Advice), ("n2", Verdict::NotTried)].map(inbound));
         let ready = "Ready, but it is untested whether senders reach port 25 of n2. Test that";
         assert!(
-            text.starts_with("warning    inbound") && text.contains(ready),
+            text.contains("advice     inbound") && text.contains(ready),
             "{text}"
         );
         assert!(!is_ready(&[inbound(("n1", Verdict::Fault))]));
@@ -186,11 +207,11 @@ fault      backup       there is none
 fault      ptr          n2 has none
 fault      ptr          n3 has none
            fix: ask the hoster
-not tried  port-25      no server is known
+untested   port-25      no server is known
 good       domains      2 domains, 1 not protected
 good       links, spf
 
-Not ready: 3 faults, 1 not tried."
+Not ready. To fix: backup, ptr."
         );
     }
 }

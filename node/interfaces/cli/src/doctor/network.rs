@@ -231,7 +231,7 @@ fn judge_address(
 fn name_check(finding: Finding, has_address: bool) -> Check {
     let fix = match finding.verdict {
         readiness::Verdict::Good => return Check::ok("dns", finding.found),
-        readiness::Verdict::Warning { fix } | readiness::Verdict::Fault { fix } => fix,
+        readiness::Verdict::Advice { fix } | readiness::Verdict::Fault { fix } => fix,
         readiness::Verdict::NotTried { fix } => fix.unwrap_or_else(|| "try again".to_owned()),
     };
     match finding.subject {

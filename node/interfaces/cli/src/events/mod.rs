@@ -55,7 +55,7 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
     if !output.is_json() {
         if has_remarks {
             eprintln!(
-                "The warnings are from the last check. To check again: holdfast doctor --cluster"
+                "The warnings are from the daily check, and stay until the next one. To see what is true now: holdfast doctor --cluster"
             );
         } else if exit == Exit::Done {
             eprintln!("No problem. To see changes as they happen: holdfast events --follow");

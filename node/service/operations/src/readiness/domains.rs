@@ -11,7 +11,7 @@ use super::{Finding, Node};
 use crate::domains::check::zone::lacks_a_spare_host;
 use crate::domains::state::{Kind, Service, States};
 
-const ADD_FILTERS: &str = "set filters.rspamd or filters.blocklists in the file of each node";
+const ADD_FILTERS: &str = "set filters.rspamd or filters.blocklists in the configuration file of each node";
 
 const PUBLISH: &str = "publish the records of: holdfast domain dns DOMAIN";
 
@@ -144,7 +144,7 @@ impl Census {
         }
         let is_usable = self.with_mx > self.with_one_node;
         let finding = if is_usable && self.unprotected + self.undelivered > 0 {
-            Domains.warning("", found, "see which, and why: holdfast domain list")
+            Domains.advice("", found, "see which, and why: holdfast domain list")
         } else if is_usable {
             Domains.good("", found)
         } else if self.with_one_node > 0 {
@@ -172,7 +172,7 @@ mod tests {
         for (with_mx, unprotected, unchecked, expected) in [
             (0, 0, 0, "fault domains: no domain is protected yet"),
             (1, 0, 0, "good domains: 1 domain, 0 not protected"),
-            (1, 9, 0, "warning domains: 10 domains, 9 not protected"),
+            (1, 9, 0, "advice domains: 10 domains, 9 not protected"),
             (0, 1, 0, "fault domains: 1 domain, 1 not protected: no MX"),
             (
                 0,
@@ -204,7 +204,7 @@ mod tests {
         };
         let line = census.protection().to_string();
         let expected =
-            "warning domains: 1 domain, 0 not protected, 1 whose primary does not accept its mail";
+            "advice domains: 1 domain, 0 not protected, 1 whose primary does not accept its mail";
         assert!(line.starts_with(expected), "{line}");
     }
 

@@ -33,10 +33,11 @@ pub enum Subject {
 #[strum(serialize_all = "snake_case")]
 pub enum Verdict {
     Good,
-    /// The cluster can be ready with it.
-    Warning {
+    /// No mail is in danger. The cluster can be ready with it, and it makes no notice.
+    Advice {
         fix: String,
     },
+    /// Mail can be lost, delayed or refused, or nobody would learn of that.
     Fault {
         fix: String,
     },
@@ -86,14 +87,14 @@ impl Subject {
         }
     }
 
-    pub fn warning(
+    pub fn advice(
         self,
         of: impl Into<String>,
         found: impl Into<String>,
         fix: impl Into<String>,
     ) -> Finding {
         Finding {
-            verdict: Verdict::Warning { fix: fix.into() },
+            verdict: Verdict::Advice { fix: fix.into() },
             ..self.good(of, found)
         }
     }
@@ -114,7 +115,7 @@ impl Verdict {
     pub fn fix(&self) -> Option<&str> {
         match self {
             Self::Good => None,
-            Self::Warning { fix } | Self::Fault { fix } => Some(fix),
+            Self::Advice { fix } | Self::Fault { fix } => Some(fix),
             Self::NotTried { fix } => fix.as_deref(),
         }
     }

@@ -1,7 +1,7 @@
 //! Whether the cluster is ready for customers: `holdfast doctor --cluster`, and the daily check. No check sends mail.
 //!
-//! Each subject has its file. `setup.rs` asks the nodes for their settings, and `remarks.rs` stores the faults for
-//! `holdfast events`. Links and spare nodes are judged in `reports/src/readiness.rs`, from the cluster's status.
+//! Each subject has its file. `setup.rs` asks the nodes for their settings, and `remarks.rs` stores the faults of the
+//! daily check, for notices and `holdfast events`. Links and spare nodes are judged in `reports/src/readiness.rs`, from the cluster's status.
 
 mod certificate;
 mod domains;
@@ -44,7 +44,7 @@ pub fn answer_others(cluster: &Cluster, this: ThisNode) {
     port_25::answer_others(cluster);
 }
 
-/// Runs all checks, and stores their faults as remarks. `server` is where the outgoing port 25 is tried, instead of at
+/// Runs all checks. It stores nothing, so a check that a person runs makes no notice. `server` is where the outgoing port 25 is tried, instead of at
 /// customers' primaries.
 pub fn check<'a>(
     cluster: &'a Cluster,
@@ -102,11 +102,6 @@ pub fn check<'a>(
         );
         let mut findings = <[Vec<Finding>; 8]>::from(found).concat();
         findings.sort_by_key(|it| it.subject);
-        if obstacle.is_none()
-            && let Err(error) = remarks::store(cluster, &findings).await
-        {
-            tracing::warn!(%error, "the result of the readiness check may not be stored");
-        }
         Ok(findings)
     })
 }
@@ -115,7 +110,7 @@ pub fn check<'a>(
 type Obstacle = (&'static str, &'static str);
 
 const REHEARSAL: Obstacle = (
-    "a rehearsal of a restore tries nothing",
+    "a rehearsal of a restore runs no checks",
     "check the real cluster",
 );
 const BEHIND: Obstacle = (
@@ -127,8 +122,8 @@ const SANDBOX: Obstacle = (
     "set dns.servers",
 );
 const TOO_SLOW: Obstacle = (
-    "the check has not ended in time",
-    "see whether the name servers answer: holdfast doctor",
+    "the check timed out",
+    "check whether the name servers answer: holdfast doctor",
 );
 
 /// The findings of `check`, or else one for each of its subjects that says why there are none.

@@ -286,7 +286,7 @@ fn judge(
         asked.port, first.why
     );
     let fix =
-        format!("have the hoster and the firewall of {name} allow outgoing connections to port 25");
+        format!("ask the hosting provider, and set the firewall of {name}, to allow outgoing connections to port 25");
     let mut reached = all.iter().flat_map(|it| &it.servers).filter(has_answered);
     if asked.port != u32::from(PORT) {
         not_tried(found)
@@ -310,7 +310,7 @@ fn judge_relay(name: &str, relay: &Trial) -> Finding {
     Subject::Relay.fault(
         name,
         format!("{name} gets no session with its relay {host}: {why}"),
-        format!("check the relay, the firewall of {name}, and courier.relay_via with its login in that node's file"),
+        format!("check the relay, the firewall of {name}, and courier.relay_via with its login in that node's configuration file"),
     )
 }
 

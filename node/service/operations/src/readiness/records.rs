@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_context::Cluster;
-use holdfast_ledger::customers::notice::Target;
+use holdfast_ledger::customers::notice::{Target, TargetKind};
 use holdfast_ledger::members::drill::{self, DRILL_DOMAIN, DrillKind, DrillVerdict};
 use holdfast_ledger::members::{alarm, readiness};
 use holdfast_ledger::{Command, KvError, KvRead, level, query};
@@ -77,7 +77,7 @@ fn unheard(view: &dyn KvRead, targets: &[Target]) -> Result<Option<Finding>, KvE
         ));
     }
     let mut why =
-        "no target would hear that a node is down: only a confirmed mailbox or a chat is told that";
+        "nobody would be notified that a node is down: only a confirmed mailbox or a chat gets that notice";
     for target in targets.iter().filter(|it| alarm::is_sent_to(it)) {
         if !is_behind_the_queue(view, target)? {
             return Ok(None);
@@ -118,6 +118,8 @@ fn notices_to(view: &dyn KvRead, target: &Target) -> Result<Finding, KvError> {
         Notices.fault(id, found, format!("holdfast notify confirm {id} CODE"))
     } else if last.is_some() {
         Notices.good(id, format!("the last notice to target {id} has arrived"))
+    } else if target.kind() == TargetKind::Mail {
+        Notices.good(id, format!("the code for target {id} has arrived"))
     } else {
         let why = format!("no notice to target {id} is recorded, and this check sends none");
         Notices.not_tried(id, why).to_try(test)
@@ -134,7 +136,7 @@ fn quota(view: &dyn KvRead) -> Result<Finding, KvError> {
     if unlimited == 0 {
         return Ok(Quota.good("", "no domain is without a quota"));
     }
-    Ok(Quota.fault(
+    Ok(Quota.advice(
         "",
         format!("{} without a quota, and can fill the disks", count_is(unlimited, "domain")),
         "`holdfast domain set DOMAIN --quota 10GB`, or the same for its plan; `holdfast domain export --csv` lists the quotas",
@@ -145,16 +147,14 @@ fn backup(view: &dyn KvRead, now: Timestamp) -> Result<Finding, KvError> {
     const FIX: &str = "each day: holdfast snapshot save FILE";
     if query::level(view)? < level::READINESS {
         let why = "backups are recorded only after the upgrade is finalized";
-        return Ok(Backup
-            .not_tried("", why)
-            .to_try("holdfast cluster finalize-upgrade"));
+        return Ok(Backup.advice("", why, "holdfast cluster finalize-upgrade"));
     }
     let Some(at) = readiness::stored(view)?.backup_at else {
-        return Ok(Backup.fault("", "no backup is recorded", FIX));
+        return Ok(Backup.advice("", "no backup is recorded", FIX));
     };
     let found = format!("the last backup is {} old", span(now.since(at)));
     Ok(if now.since(at) > BACKUP_AGE_MAX {
-        Backup.fault("", found, FIX)
+        Backup.advice("", found, FIX)
     } else {
         Backup.good("", found)
     })
@@ -178,19 +178,19 @@ fn last_drill(view: &dyn KvRead, now: Timestamp) -> Result<Finding, KvError> {
         }
     }
     let Some(&(kind, age)) = passed.first() else {
-        return Ok(Drill.fault("", "no drill has passed", "holdfast drill run"));
+        return Ok(Drill.advice("", "no drill has passed", "holdfast drill run"));
     };
     let outage = drill::kind_name(DrillKind::PrimaryOutage);
     if passed.iter().all(|(it, _)| *it == outage) && query::members(view)?.len() >= 3 {
-        return Ok(Drill.fault(
+        return Ok(Drill.advice(
             "",
-            "no drill has rehearsed the failure of a node",
+            "no drill has tested the failure of a node",
             "holdfast drill run",
         ));
     }
     let found = format!("the last drill passed {} ago", span(age));
     Ok(if age > DRILL_AGE_MAX {
-        Drill.fault("", found, run(kind))
+        Drill.advice("", found, run(kind))
     } else {
         Drill.good("", found)
     })
@@ -200,7 +200,6 @@ fn last_drill(view: &dyn KvRead, now: Timestamp) -> Result<Finding, KvError> {
 mod tests {
     use holdfast_fixtures::ledger::TestState;
     use holdfast_ledger::PolicyChange;
-    use holdfast_ledger::customers::notice::TargetKind;
     use holdfast_ledger::members::drill::{DrillPlan, DrillReport};
     use holdfast_mail::MessageId;
 
@@ -217,14 +216,14 @@ mod tests {
     #[test]
     fn a_backup_is_good_for_two_days() {
         let of = |ledger: &TestState| backup(&ledger.kv, ledger.now);
-        begins(of(&TestState::at_level(7)), "not_tried");
+        begins(of(&TestState::at_level(7)), "advice");
         let mut ledger = TestState::at_level(level::NEWEST);
-        begins(of(&ledger), "fault backup: no backup");
+        begins(of(&ledger), "advice backup: no backup");
         ledger.enter(Command::RecordBackup);
         ledger.pass(2 * DAY);
         begins(of(&ledger), "good");
         ledger.pass(DAY);
-        begins(of(&ledger), "fault backup: the last backup is 3d old");
+        begins(of(&ledger), "advice backup: the last backup is 3d old");
     }
 
     #[test]
@@ -233,7 +232,7 @@ mod tests {
         use DrillVerdict::{Failed, Passed, Stopped};
         let mut ledger = TestState::at_level(level::NEWEST);
         for (kind, verdict, days, expected) in [
-            (NodeLoss, Stopped, 1, "fault drill: no drill has passed"),
+            (NodeLoss, Stopped, 1, "advice drill: no drill has passed"),
             (
                 NodeLoss,
                 Failed,
@@ -251,7 +250,7 @@ mod tests {
                 NodeLoss,
                 Stopped,
                 1,
-                "fault drill: the last drill passed 36d ago",
+                "advice drill: the last drill passed 36d ago",
             ),
         ] {
             let id = MessageId::new(ledger.now, 1);
@@ -278,7 +277,7 @@ mod tests {
         let mut ledger = TestState::at_level(level::NEWEST);
         ledger.add(DRILL_DOMAIN);
         ledger.add("a.example");
-        begins(quota(&ledger.kv), "fault quota: 1 domain is");
+        begins(quota(&ledger.kv), "advice quota: 1 domain is");
         let change = PolicyChange {
             quota_bytes: Some(1 << 30),
             ..PolicyChange::default()
@@ -322,6 +321,7 @@ mod tests {
                 0,
                 "fault notices 00000000: the mailbox",
             ),
+            (TargetKind::Mail, true, 0, "good"),
             (TargetKind::Json, true, 0, "not_tried"),
             (
                 TargetKind::Json,

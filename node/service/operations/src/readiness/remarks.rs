@@ -1,4 +1,4 @@
-//! Runs the check daily, and stores the faults of each check as *remarks*, which every node shows in `holdfast events`.
+//! Runs the check daily, and stores its faults as *remarks*. They make notices, and every node shows them in `holdfast events`.
 
 use std::time::Duration;
 
@@ -26,8 +26,10 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
 pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let checking = async {
-            // In a playground, the daily checks begin only after one by hand.
-            let first = (!setup::is_playground(&cluster)).then(|| cluster.time().plus(CHECK_EVERY));
+            if setup::is_playground(&cluster) {
+                return;
+            }
+            let first = cluster.time().plus(CHECK_EVERY);
             let mut not_before = Timestamp(0);
             let mut ticker = Ticker::for_task("readiness");
             loop {
@@ -37,7 +39,7 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
                 }
                 let checked = match is_due(&cluster, first) {
                     Ok(false) => continue,
-                    Ok(true) => super::check(&cluster, None).await,
+                    Ok(true) => check_and_store(&cluster).await,
                     Err(error) => Err(error.into()),
                 };
                 if let Err(error) = checked {
@@ -53,22 +55,23 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
     })
 }
 
-fn is_due(cluster: &Cluster, first: Option<Timestamp>) -> Result<bool, KvError> {
-    if !cluster.is_acting_leader() || cluster.level() < level::READINESS {
+fn is_due(cluster: &Cluster, first: Timestamp) -> Result<bool, KvError> {
+    if !cluster.is_acting_leader() || !cluster.is_current() || cluster.level() < level::READINESS {
         return Ok(false);
     }
     let last = readiness::stored(&cluster.view())?.checked_at;
-    let due = last.map(|at| at.plus(CHECK_EVERY)).or(first);
-    Ok(due.is_some_and(|at| at <= cluster.time()) && cluster.drill_under_way()?.is_none())
+    let due = last.map_or(first, |at| at.plus(CHECK_EVERY));
+    Ok(due <= cluster.time() && cluster.drill_under_way()?.is_none())
 }
 
-pub(super) async fn store(cluster: &Cluster, findings: &[Finding]) -> Result<(), Error> {
+async fn check_and_store(cluster: &Cluster) -> Result<(), Error> {
+    let findings = super::check(cluster, None).await?;
     // The faults that a drill simulates must not outlast it.
-    if cluster.level() < level::READINESS || cluster.drill_under_way()?.is_some() {
+    if cluster.drill_under_way()?.is_some() {
         return Ok(());
     }
     let old = readiness::stored(&cluster.view())?.remarks;
-    let remarks = updated(old, findings, cluster.time());
+    let remarks = updated(old, &findings, cluster.time());
     let until = Instant::now() + PROPOSAL_TIME_MAX;
     audit::commit(cluster, Command::RecordReadiness { remarks }, until).await?;
     Ok(())
@@ -119,7 +122,7 @@ fn leaves_open(finding: &Finding, remark: &Remark) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Subject::{Port25, Ptr, Relay};
+    use super::Subject::{Port25, Ptr, Quota, Relay};
     use super::*;
 
     #[test]
@@ -139,6 +142,12 @@ mod tests {
             let new = new.iter().map(|it| format!("{} at {}", it.found, it.at_ms));
             assert_eq!(Vec::from_iter(new).join(", "), left, "{finding}");
         }
+    }
+
+    #[test]
+    fn advice_is_not_stored_and_replaces_the_fault_that_an_older_version_has_stored() {
+        let old = updated(Vec::new(), &[Quota.fault("", "old", "")], Timestamp(1));
+        assert_eq!(updated(old, &[Quota.advice("", "", "")], Timestamp(2)), []);
     }
 
     #[test]

@@ -60,7 +60,7 @@ kinds! {
     BOUNCES_REFUSED = "bounces_refused", "bounces_refused_no_more", "HoldfastBouncesRefused";
     /// A node of a newer version has reported something that this version does not know.
     INCIDENT = "incident", "", "";
-    /// The daily check, or `doctor --cluster`, has found a fault. This is a remark.
+    /// The daily check has found a fault. This is a remark.
     NOT_READY = "not_ready", "not_ready_no_more", "";
     /// A drill is running, so other faults may be simulated.
     DRILL_BEGUN = "drill_begun", "", "";

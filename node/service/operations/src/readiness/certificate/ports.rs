@@ -51,7 +51,7 @@ async fn challenge(cluster: &Cluster, node: &Node, nodes: &[Node]) -> Finding {
     let of = format!("{host}:80");
     match &node.setup {
         Err(why) => Subject::Certificate
-            .not_tried(of, format!("port 80 of {name} is not tried: {why}"))
+            .not_tried(of, format!("port 80 of {name} was not tested: {why}"))
             .to_try("holdfast cluster status"),
         Ok(setup) if !setup.answers_acme => Subject::Certificate.fault(
             of,
@@ -143,7 +143,7 @@ pub(super) async fn portals(
             (Ok(setup), Some(url)) if setup.portal_url.is_none() => {
                 let found = format!("the notices of {name} have no link to the portal");
                 let fix = format!("holdfast cluster settings --portal-url {url}");
-                findings.push(Subject::Portal.warning(name, found, fix));
+                findings.push(Subject::Portal.advice(name, found, fix));
             }
             _ => {}
         }

@@ -25,6 +25,8 @@ struct Presented<'a> {
     chain: &'a [Bytes],
     /// What to run for a better certificate.
     fix: &'a str,
+    /// The operator has neither ordered nor configured a certificate.
+    is_default: bool,
 }
 
 pub(super) async fn check(cluster: &Cluster, node: &Node, acme: Option<&Acme>) -> [Finding; 2] {
@@ -51,6 +53,7 @@ pub(super) async fn check(cluster: &Cluster, node: &Node, acme: Option<&Acme>) -
         host: &host,
         chain: &chain,
         fix: &fix,
+        is_default: acme.is_none() && !has_files,
     };
     let next_key = acme
         .filter(|_| !has_files)
@@ -92,10 +95,15 @@ impl Presented<'_> {
             host,
             chain,
             fix,
+            is_default,
         } = *self;
         let found = |what: &str| format!("the certificate of {node} {what}");
         let fault = |what: &str| Subject::Certificate.fault(node, found(what), fix);
         let Some(own) = chain.first() else {
+            // Senders accept it, unless MTA-STS or DANE forbid that. Those are checked separately.
+            if is_default {
+                return Subject::Certificate.advice(node, found("is self-signed"), fix);
+            }
             return fault("is self-signed");
         };
         let Ok((begins, ends)) = authority::life(own) else {
@@ -134,6 +142,7 @@ impl Presented<'_> {
             host,
             chain,
             fix,
+            ..
         } = *self;
         let found = |what: &str| format!("the TLSA records of {host} {what}");
         let dane = match records {
@@ -202,6 +211,7 @@ mod tests {
             host,
             chain,
             fix: "order",
+            is_default: false,
         }
     }
 

@@ -11,7 +11,7 @@ use super::{CheckInbound, check_own_port, verdict};
 use crate::readiness::Finding;
 use crate::readiness::Subject::Inbound;
 
-const TEST_BY_HAND: &str = "on a machine in another network, check that each MX name greets with 220: \
+const TEST_BY_HAND: &str = "on a machine in another network, check that each MX host greets with 220: \
                             swaks --server MX-NAME --quit-after banner";
 
 /// `server` is a mail server that the operator has named as the witness.
@@ -47,12 +47,12 @@ fn finding(member: &Member, result: &InboundResult) -> Finding {
     } = member;
     let dead = result.dead_addresses.join(" or ");
     let found = format!("no other node reaches port 25 of {smtp_name} at {dead}");
-    let open = format!("open incoming port 25 in the firewalls of {name} and of its hoster");
+    let open = format!("open incoming port 25 in the firewalls of {name} and of its hosting provider");
     match result.reachability() {
         Reachability::Reachable if dead.is_empty() => {
             Inbound.good(name, format!("another node reaches port 25 of {smtp_name}"))
         }
-        Reachability::Reachable => Inbound.warning(
+        Reachability::Reachable => Inbound.advice(
             name,
             format!("{found}; another address of that name works"),
             format!("{open} for that address too, or remove it from the DNS"),

@@ -114,7 +114,7 @@ async fn of_pointer(dns: &Resolver, name: &str, address: IpAddr) -> Finding {
     Ptr.fault(
         name,
         format!("{name} has the address {address}, but {back}"),
-        format!("ask the hoster to set the PTR record of {address} to {name}: many servers refuse mail without it"),
+        format!("ask the hosting provider to set the PTR record of {address} to {name}: many servers refuse mail without it"),
     )
 }
 
@@ -140,6 +140,6 @@ async fn of_other_source(dns: &Resolver, name: &str, source: IpAddr) -> Finding 
     Address.fault(
         name,
         format!("{leaves}, which is no address of that name"),
-        format!("ask the hoster for a PTR record, and publish: {name}. {kind} {source}"),
+        format!("ask the hosting provider for a PTR record, and publish: {name}. {kind} {source}"),
     )
 }
