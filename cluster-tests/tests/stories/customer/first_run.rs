@@ -97,7 +97,7 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         ];
         sandbox.must("n1", &add);
         expect_steps(&page, &["inboxes", "recovery", "recipients", "signing"]);
-        page.press("We need no inboxes");
+        page.press("We do not need webmail");
         expect_steps(&page, &[]);
         page.expect("Your server is up");
         look(&page, "protected");

@@ -170,7 +170,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         // The first run prepares the inboxes.
         let table = format!("{n1}/d/{DOMAIN}/inboxes");
         let outages = format!("{n1}/d/{DOMAIN}/outages");
-        admin.follow("Prepare your people's inboxes");
+        admin.follow("Prepare webmail for outages");
         admin.expect("we keep a copy of delivered mail for three days");
         admin.press("Turn on inboxes");
         admin.follow("Import users");

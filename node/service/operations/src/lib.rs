@@ -24,7 +24,7 @@
 //!
 //! | question | file |
 //! |---|---|
-//! | Which nodes should a zone name, and with which number? | `domains/check/zone.rs`, `mail/src/checkup/zone.rs` |
+//! | Which nodes should a zone name, and with which number? | `domains/mx_coverage.rs`, `mail/src/checkup/zone.rs` |
 //! | When does a new DKIM key begin to sign? | `signing/publication.rs` |
 //! | Is a domain green, and if not, why? | `domains/state/mod.rs`, in words `problem.rs` there |
 //! | What are customers told about their zones after a restore? | `domains/setup/restored.rs` |

@@ -325,7 +325,7 @@ impl Company {
             .signed_in()
             .get(&format!("/d/{DOMAIN}"))
             .body
-            .contains("We need no inboxes")
+            .contains("We do not need webmail")
     }
 
     pub(super) fn answer_to(&self, address: &str) -> u16 {

@@ -52,6 +52,8 @@ fn brief_state_to_wire(state: &DomainState) -> wire::DomainState {
         word: state.word().to_owned(),
         colour: state.colour().word().to_owned(),
         problems: Vec::new(),
+        listed_mx_hosts: state.mx.listed.clone(),
+        missing_mx_hosts: state.mx.missing.clone(),
     }
 }
 
@@ -151,18 +153,7 @@ fn pickup_acl_to_wire(pickup_acl: &PickupAcl) -> holdfast_proto::ledger::PickupA
 pub(super) async fn get(cluster: &Cluster, name: &str) -> Result<wire::Domain, Error> {
     let summary = report::summary(cluster, name).await?;
     // This can take long: during the grace after a shortened queue lifetime, it reads the domain's whole queue.
-    let read = cluster.read_long(|view| {
-        let name = summary.name.clone();
-        let mut domain = to_wire(view, summary)?;
-        if check::zone::lacks_a_spare_host(view, &name)? {
-            domain.says.push(format!(
-                "Its MX records name only one node: while that is down, no mail comes here. Add the others: holdfast \
-                 domain dns {}",
-                name.to_unicode()
-            ));
-        }
-        Ok(domain)
-    });
+    let read = cluster.read_long(|view| to_wire(view, summary));
     Ok(read.await?)
 }
 

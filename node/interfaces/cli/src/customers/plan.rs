@@ -254,6 +254,15 @@ async fn set(
         lines.push(format!("  {}", change_line(key, before, after)));
     }
     lines.extend(reply.consequences);
+    if !dry_run
+        && named
+            .iter()
+            .any(|(key, after)| *key == "hosts" && before.get(key) != Some(after))
+    {
+        lines.push(format!(
+            "To see which of its domains lack MX records: holdfast domain list --plan {name}"
+        ));
+    }
     if let Some(mail) = &reply.shortened {
         let set = format!("plan set {name}");
         let undo = shortened::former_lifetime(mail);

@@ -137,7 +137,17 @@ pub(super) async fn modify(
             .exit(Exit::Usage)
             .fix("see `holdfast domain set --help`"));
     }
-    set_and_print(client, asked, Existence::Must, "changed", output).await
+    set_and_print(client, asked, Existence::Must, "changed", output).await?;
+    if asked.subscription.plan.is_none() || asked.dry_run || output.is_json() {
+        return Ok(());
+    }
+    // A plan can include more MX hosts.
+    let after = client::answer("", client.domain_get(by_name(&asked.name))).await;
+    let state = after.ok().and_then(|it| it.state);
+    if state.is_some_and(|it| it.missing_mx_hosts.is_empty() && !it.listed_mx_hosts.is_empty()) {
+        return Ok(());
+    }
+    super::dns::print_changes(client, &asked.name, output).await
 }
 
 async fn change_inboxes(

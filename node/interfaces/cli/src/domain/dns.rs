@@ -25,7 +25,8 @@ pub(super) async fn zone(
     output.result("domain-dns/v1", &value, zone.text.trim_end())
 }
 
-/// Prints what the zone of a new domain lacks, and the next step. The domain is added, so no error fails the command.
+/// Prints what the zone lacks after a domain was added or its plan was changed, and the next step. The change is made, so no
+/// error fails the command.
 pub(super) async fn print_changes(
     client: &mut Client,
     name: &str,

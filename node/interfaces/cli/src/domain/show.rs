@@ -1,7 +1,10 @@
 //! `holdfast domain show` and `domain list`, and the JSON form of a domain.
 
-use holdfast_admin_proto::{Domain as Shown, DomainFilter, DomainList, Empty, Problem};
+use holdfast_admin_proto::{
+    Domain as Shown, DomainFilter, DomainList, DomainState, Empty, Problem,
+};
 use holdfast_mail::address::to_unicode;
+use holdfast_operations::domains::mx_coverage::MxCoverage;
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -36,8 +39,15 @@ pub(super) async fn one(client: &mut Client, name: String, output: Output) -> Re
         } = problem;
         output.line(output::plain(&format!("! {word}{since}: {what} {fix}")))?;
     }
-    output.lines(&domain.says)?;
     let name = to_unicode(&domain.name);
+    let mx = mx_coverage(&domain);
+    if mx.is_partial() {
+        output.line(format!(
+            "! MX records are missing for {}. To print them: holdfast domain dns {name}",
+            mx.missing.join(", ")
+        ))?;
+    }
+    output.lines(&domain.says)?;
     if let Some(grace) = &domain.shortened {
         let set = format!("domain set {name}");
         let undo = shortened::former_lifetime(grace);
@@ -124,6 +134,8 @@ async fn search(
 }
 
 fn row(domain: &Shown) -> [String; 7] {
+    // An older node sends no state.
+    let state = domain.state.as_ref().map_or("-", |state| &state.word);
     [
         to_unicode(&domain.name).into_owned(),
         domain.primary.clone(),
@@ -135,13 +147,19 @@ fn row(domain: &Shown) -> [String; 7] {
         output::bytes(domain.held_bytes),
         Now(domain.now_ms).age(domain.created_at_ms),
         or_none(&domain.plan),
-        // An older node sends no state.
-        domain
-            .state
-            .as_ref()
-            .map_or("-", |state| &state.word)
-            .to_owned(),
+        match mx_coverage(domain).shortfall() {
+            Some(shortfall) => format!("{state} ({shortfall})"),
+            None => state.to_owned(),
+        },
     ]
+}
+
+fn mx_coverage(domain: &Shown) -> MxCoverage {
+    let of_state = |state: &DomainState| MxCoverage {
+        listed: state.listed_mx_hosts.clone(),
+        missing: state.missing_mx_hosts.clone(),
+    };
+    domain.state.as_ref().map(of_state).unwrap_or_default()
 }
 
 pub(super) fn as_json(domain: &Shown) -> Value {
@@ -166,6 +184,7 @@ pub(super) fn as_json(domain: &Shown) -> Value {
             "what": problem.what,
             "fix": problem.fix,
         })).collect::<Vec<_>>(),
+        "missing_mx_hosts": mx_coverage(domain).missing,
         "shortened": shortened::as_json(domain.shortened.as_ref()),
         "reference": output::non_empty(&domain.reference),
         "proof": domain.proof.as_ref().map(|record| &record.line),

@@ -41,6 +41,8 @@ pub(super) struct DomainStatus {
     colour: &'static str,
     /// The gravest first.
     problems: Vec<DomainProblem>,
+    /// Our hosts that its plan includes, and that its MX records did not list at the last check.
+    missing_mx_hosts: Vec<String>,
     /// What matters most about the mail: `idle`, `down`, `holding`, `delivering`, `refused`, `on_hold`, `full` or `missed`.
     state: &'static str,
     /// The same in sentences.
@@ -207,6 +209,7 @@ fn status_of(portal: &Portal, record: &DomainRecord) -> Result<DomainStatus, Fai
         primary: explain::primary_of(&portal.cluster.view(), record)?,
         colour: status.state.colour().word(),
         problems: problems.collect(),
+        missing_mx_hosts: status.state.mx.missing.clone(),
         state: summary.state.word(),
         says: summary.says(),
         server,

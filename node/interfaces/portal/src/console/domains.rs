@@ -188,10 +188,14 @@ impl Row {
             states.push((PROTECTED, domain.colour));
         }
         let named = |(word, colour): (&str, Colour)| (colour.word(), label(word));
+        let mut states = Vec::from_iter(states.into_iter().map(named));
+        if domain.lacks_mx_hosts {
+            states.push((Colour::Yellow.word(), "MX records missing".to_owned()));
+        }
         Self {
             link: domain_page::link(domain.name.as_str()),
             name: to_unicode(domain.name.as_str()).into_owned(),
-            states: states.into_iter().map(named).collect(),
+            states,
             plan: domain.plan.clone(),
             queued: domain.queued,
         }

@@ -299,7 +299,12 @@ fn main_point(domain: &Domain, status: &DomainStatus) -> MainPoint {
         .state
         .problems
         .is_empty()
-        .then(|| format!("{PROTECTED}."));
+        .then(|| match status.state.mx.shortfall() {
+            Some(shortfall) => {
+                format!("{PROTECTED}, but its DNS has only {shortfall} for our hosts.")
+            }
+            None => format!("{PROTECTED}."),
+        });
     point(
         State::Idle,
         headline.to_owned(),

@@ -8,6 +8,7 @@ pub mod contract;
 pub mod explain;
 pub mod lifetime;
 pub mod moved;
+pub mod mx_coverage;
 pub mod names;
 pub mod recipient_source;
 pub mod recipients;

@@ -16,7 +16,7 @@ use crate::Error;
 use crate::audit::{commit, deadline};
 
 /// The last check of the zone, if it knows today's primary as a first MX.
-pub(crate) fn history(view: &dyn KvRead, record: &DomainRecord) -> Result<Option<Zone>, KvError> {
+pub fn history(view: &dyn KvRead, record: &DomainRecord) -> Result<Option<Zone>, KvError> {
     let zone = query::zone(view, &record.name)?.and_then(|it| it.zone);
     Ok(zone.filter(|it| is_about_primary(it, record)))
 }

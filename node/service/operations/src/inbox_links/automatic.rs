@@ -118,10 +118,7 @@ fn may_mail(cluster: &Cluster) -> bool {
 }
 
 /// Returns the number of mails. `None`: the domain has no step now.
-async fn take_step(
-    cluster: &Cluster,
-    domain: &Domain,
-) -> Result<Option<usize>, Error> {
+async fn take_step(cluster: &Cluster, domain: &Domain) -> Result<Option<usize>, Error> {
     let Some(step) = Step::next(&cluster.view(), domain, cluster.time())? else {
         return Ok(None);
     };

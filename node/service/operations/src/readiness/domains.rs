@@ -8,10 +8,11 @@ use holdfast_mail::readable::{count, count_is};
 
 use super::Subject::{Domains, Filters};
 use super::{Finding, Node};
-use crate::domains::check::zone::lacks_a_spare_host;
+use crate::domains::mx_coverage::MxCoverage;
 use crate::domains::state::{Kind, Service, States};
 
-const ADD_FILTERS: &str = "set filters.rspamd or filters.blocklists in the configuration file of each node";
+const ADD_FILTERS: &str =
+    "set filters.rspamd or filters.blocklists in the configuration file of each node";
 
 const PUBLISH: &str = "publish the records of: holdfast domain dns DOMAIN";
 
@@ -28,7 +29,9 @@ struct Census {
     unchecked: u64,
     /// Their MX records name one node, and should name more.
     with_one_node: u64,
-    first_with_one_node: Vec<String>,
+    /// Their MX records lack some of their hosts.
+    incomplete: u64,
+    first_incomplete: Vec<String>,
     filtered: u64,
     /// Their primary answers, and refuses or defers their real mail.
     undelivered: u64,
@@ -85,6 +88,7 @@ impl Census {
     fn read(view: &dyn KvRead, service: &Service, now: Timestamp) -> Result<Self, KvError> {
         let mut census = Self::default();
         let mut states = States::new(view, service, now);
+        let members = query::members(view)?;
         for record in query::all_domains(view) {
             let name = record?.name;
             if name.as_str() == DRILL_DOMAIN {
@@ -102,14 +106,16 @@ impl Census {
                     )
                 }));
             }
-            if lacks_a_spare_host(view, &name)? {
-                census.with_one_node += 1;
-                if census.first_with_one_node.len() < NAMED_MAX {
-                    census.first_with_one_node.push(name.to_unicode().into());
-                }
-            }
             match query::zone(view, &name)?.and_then(|record| record.zone) {
                 Some(zone) => {
+                    let mx = MxCoverage::read(view, &name, &members, &zone.nodes)?;
+                    if mx.is_partial() {
+                        census.incomplete += 1;
+                        census.with_one_node += u64::from(mx.listed.len() == 1);
+                        if census.first_incomplete.len() < NAMED_MAX {
+                            census.first_incomplete.push(name.to_unicode().into());
+                        }
+                    }
                     census.with_mx += u64::from(!zone.nodes.is_empty());
                     census.unprotected += u64::from(!zone.fault.is_empty());
                 }
@@ -130,21 +136,20 @@ impl Census {
         if self.unchecked > 0 {
             found = format!("{found}, {} not checked", self.unchecked);
         }
-        if self.with_one_node > 0 {
-            found = format!(
-                "{found}, {} with only one node in the MX records",
-                self.with_one_node
-            );
-        }
         if self.undelivered > 0 {
             found = format!(
                 "{found}, {} whose primary does not accept its mail",
                 self.undelivered
             );
         }
+        if self.incomplete > 0 {
+            found = format!("{found}, {} with MX records missing", self.incomplete);
+        }
         let is_usable = self.with_mx > self.with_one_node;
         let finding = if is_usable && self.unprotected + self.undelivered > 0 {
             Domains.advice("", found, "see which, and why: holdfast domain list")
+        } else if is_usable && self.incomplete > 0 {
+            Domains.advice("", found, PUBLISH)
         } else if is_usable {
             Domains.good("", found)
         } else if self.with_one_node > 0 {
@@ -157,7 +162,7 @@ impl Census {
             Domains.fault("", found, PUBLISH)
         };
         Finding {
-            examples: self.first_with_one_node.clone(),
+            examples: self.first_incomplete.clone(),
             ..finding
         }
     }
@@ -210,21 +215,18 @@ mod tests {
 
     #[test]
     fn zones_with_one_node_are_counted_and_are_a_fault_if_no_zone_is_better() {
-        for (with_mx, verdict) in [(2, "good"), (1, "fault")] {
+        for (with_mx, verdict) in [(2, "advice"), (1, "fault")] {
             let census = Census {
                 all: with_mx,
                 with_mx,
                 with_one_node: 1,
-                first_with_one_node: vec!["a.example".into()],
+                incomplete: 1,
+                first_incomplete: vec!["a.example".into()],
                 ..Census::default()
             };
             let finding = census.protection();
             assert_eq!(finding.verdict.word(), verdict);
-            assert!(
-                finding
-                    .found
-                    .ends_with("1 with only one node in the MX records")
-            );
+            assert!(finding.found.ends_with("1 with MX records missing"));
             assert_eq!(finding.examples, ["a.example"]);
         }
     }

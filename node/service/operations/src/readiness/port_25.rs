@@ -285,8 +285,9 @@ fn judge(
         "{name} gets no answer on port {} from {servers}: {}",
         asked.port, first.why
     );
-    let fix =
-        format!("ask the hosting provider, and set the firewall of {name}, to allow outgoing connections to port 25");
+    let fix = format!(
+        "ask the hosting provider, and set the firewall of {name}, to allow outgoing connections to port 25"
+    );
     let mut reached = all.iter().flat_map(|it| &it.servers).filter(has_answered);
     if asked.port != u32::from(PORT) {
         not_tried(found)

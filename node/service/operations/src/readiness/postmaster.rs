@@ -22,7 +22,8 @@ use super::{Finding, Node};
 
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(15);
 
-const SHARE: &str = "name a mailbox in a protected domain: holdfast cluster settings --postmaster ADDRESS";
+const SHARE: &str =
+    "name a mailbox in a protected domain: holdfast cluster settings --postmaster ADDRESS";
 const EDIT: &str = "set smtp.postmaster in the configuration file to a mailbox in a protected domain, or remove that line; then: \
                     systemctl reload holdfast";
 

@@ -76,8 +76,7 @@ fn unheard(view: &dyn KvRead, targets: &[Target]) -> Result<Option<Finding>, KvE
                 .to_try("holdfast cluster finalize-upgrade"),
         ));
     }
-    let mut why =
-        "nobody would be notified that a node is down: only a confirmed mailbox or a chat gets that notice";
+    let mut why = "nobody would be notified that a node is down: only a confirmed mailbox or a chat gets that notice";
     for target in targets.iter().filter(|it| alarm::is_sent_to(it)) {
         if !is_behind_the_queue(view, target)? {
             return Ok(None);

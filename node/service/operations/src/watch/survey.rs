@@ -42,6 +42,8 @@ pub struct Surveyed {
     pub colour: Colour,
     pub plan: Option<Arc<str>>,
     pub queued: u64,
+    /// Its MX records list some of its hosts, but not all.
+    pub lacks_mx_hosts: bool,
     /// A bit for each of [`words`] that the state matches.
     matches: u64,
 }
@@ -73,6 +75,7 @@ impl Surveyed {
             colour: state.colour(),
             plan,
             queued: state.queued,
+            lacks_mx_hosts: state.mx.is_partial(),
             matches: bits.sum(),
         }
     }

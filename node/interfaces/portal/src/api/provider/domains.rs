@@ -58,6 +58,8 @@ pub(super) struct Domain {
     /// `green`, `grey`, `yellow` or `red`.
     colour: String,
     problems: Vec<DomainProblem>,
+    /// Our hosts that its plan includes, and that its MX records did not list at the last check.
+    missing_mx_hosts: Vec<String>,
     /// Messages that are queued, refused, on hold or deleted.
     open_messages: u64,
     open_bytes: u64,
@@ -92,6 +94,7 @@ impl From<Summary> for Domain {
         });
         Self {
             problems: problems.collect(),
+            missing_mx_hosts: domain.state.mx.missing.clone(),
             name: domain.name.own_name().to_string(),
             reference: text(domain.reference),
             primary: domain.primary,

@@ -39,6 +39,8 @@ struct Progress {
     is_reached: Option<bool>,
     is_in_outage: bool,
     is_protected: bool,
+    /// The MX records list some of the plan's hosts, but not all.
+    lacks_hosts: bool,
     has_target: bool,
     /// Whether people would get into their inboxes. `None`: inboxes are not offered, or the customer has declined them.
     has_inboxes: Option<bool>,
@@ -85,6 +87,7 @@ pub(crate) fn read(
         is_reached: (!is_fetched).then_some(is_up),
         is_in_outage: status.is_in_outage(),
         is_protected: was_protected && !state.has(|it| matches!(it, Kind::Unprotected { .. })),
+        lacks_hosts: state.mx.is_partial(),
         has_target: targets.iter().any(|it| it.confirmed),
         has_inboxes: wants_inboxes.then_some(people.is_some()),
         knows_recipients: policy.verify || status.has_list,
@@ -128,15 +131,19 @@ impl Progress {
         let protection = [
             Step {
                 title: "Add our MX records to your DNS",
-                why: "They tell senders to come here when your server is down.",
+                why: if self.lacks_hosts {
+                    "Some are missing. With all of them, mail still arrives here when one of our hosts fails too."
+                } else {
+                    "They tell senders to come here when your server is down."
+                },
                 path: "dns",
                 is_needed: true,
-                is_done: self.is_protected,
+                is_done: self.is_protected && !self.lacks_hosts,
                 decline: None,
             },
             Step {
-                title: "Choose who is told of an outage",
-                why: "Add and confirm an address that works without your server, or a chat.",
+                title: "Choose who is notified of an outage",
+                why: "Add a mail address that does not depend on your server, or a chat webhook.",
                 path: "notices",
                 is_needed: true,
                 is_done: self.has_target,
@@ -144,13 +151,14 @@ impl Progress {
             },
         ];
         let inboxes = self.has_inboxes.map(|is_done| Step {
-title: "Prepare your people's inboxes",
-why: "Add your people's private addresses now, so that links reach them, or set up single sign-on. In an outage, your directory may be down too.",
-path: "inboxes",
-is_needed: true,
-is_done,
-decline: (!is_done).then_some("We need no inboxes"),
-});
+            title: "Prepare webmail for outages",
+            why: "Add your users' private addresses, so that sign-in links reach them, or set up single sign-on. \
+                  Do it now: in an outage, your directory may be down too.",
+            path: "inboxes",
+            is_needed: true,
+            is_done,
+            decline: (!is_done).then_some("We do not need webmail"),
+        });
         let recovery = self.has_recovery_address.map(|is_done| Step {
             title: "Add a recovery address",
             why: "If you forget your password, we send a link there.",
@@ -161,17 +169,17 @@ decline: (!is_done).then_some("We need no inboxes"),
         });
         let others = [
             Step {
-                title: "Name your recipients",
-                why: "Mail for addresses that do not exist is then not accepted.",
+                title: "Validate recipients",
+                why: "We then do not accept mail for addresses that do not exist.",
                 path: "recipients",
                 is_needed: false,
                 is_done: self.knows_recipients,
                 decline: None,
             },
             Step {
-                title: "Let your replies pass",
+                title: "Set up DKIM",
                 why: self.replies.map_or(
-                    "Other servers then take what your people write here in an outage.",
+                    "Other servers then accept the mail that your users send from here in an outage.",
                     |it| it.sentence,
                 ),
                 path: "signing",
@@ -198,6 +206,7 @@ mod tests {
         is_reached: Some(false),
         is_in_outage: true,
         is_protected: false,
+        lacks_hosts: false,
         has_target: false,
         has_inboxes: None,
         knows_recipients: false,
@@ -221,6 +230,11 @@ mod tests {
         assert_eq!(left(now), ["notices", "recipients", "signing"]);
         now.has_target = true;
         assert!(now.steps().is_empty());
+        let upgraded = Progress {
+            lacks_hosts: true,
+            ..now
+        };
+        assert_eq!(left(upgraded), ["dns", "recipients", "signing"]);
         let replies = Some(Replies {
             sentence: "",
             pass: false,

@@ -64,11 +64,7 @@ impl NewPassword {
 }
 
 impl Resets {
-    pub fn new(
-        cluster: Cluster,
-        relay: Option<Arc<Relay>>,
-        stop: CancellationToken,
-    ) -> Arc<Self> {
+    pub fn new(cluster: Cluster, relay: Option<Arc<Relay>>, stop: CancellationToken) -> Arc<Self> {
         Arc::new(Self {
             cluster,
             relay,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
+use holdfast_ledger::KvError;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, KvRead, Member};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Finding, Preferences, Record, Zone, hosts_wanted, is_null};
 use holdfast_mail::routing::route::Exchanger;
@@ -15,6 +15,7 @@ use holdfast_transport::primary::health;
 use tokio::time::timeout;
 
 use crate::acme::TlsaRecords;
+use crate::domains::mx_coverage::choose_mx_hosts;
 use crate::domains::setup::node_addresses::Published;
 use crate::watch::zones;
 
@@ -55,17 +56,6 @@ impl Advice {
     }
 }
 
-/// Whether senders find only one node, although the cluster has more, and the domain's plan has more too.
-pub fn lacks_a_spare_host(view: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
-    let zone = query::zone(view, domain)?.and_then(|record| record.zone);
-    let Some([only]) = zone.as_ref().map(|zone| &zone.nodes[..]) else {
-        return Ok(false);
-    };
-    let is_other = |member: &Member| !member.smtp_name.eq_ignore_ascii_case(only);
-    Ok(hosts_wanted(query::mx_hosts(view, domain)?) > 1
-        && query::members(view)?.iter().any(is_other))
-}
-
 /// The advice for the domain's zone, with this number of nodes. 0: the number in the plan.
 pub fn advice<'a>(
     cluster: &'a Cluster,
@@ -103,7 +93,10 @@ pub fn advice<'a>(
                 others.push(mx);
             }
         }
-        let ours = choose_mx_hosts(domain, members, &named, count);
+        let ours = {
+            let hosts = Vec::from_iter(named.iter().map(|mx| mx.host.clone()));
+            choose_mx_hosts(domain, &members, &hosts, count)
+        };
         let our_best = named.iter().map(|mx| mx.preference).min();
         let policy = query::policy(&view, domain)?;
         let primary = (!by_mx).then_some(primary);
@@ -176,38 +169,6 @@ async fn present_records(cluster: &Cluster, domain: &Domain) -> Option<Vec<Excha
     }
 }
 
-/// Chooses `count` nodes for the MX records: first those that are `named` already, then others from as many regions as
-/// possible. Each domain has an order of the nodes of its own (rendezvous hashing), so a new node changes the choice
-/// for few domains.
-fn choose_mx_hosts(
-    domain: &Domain,
-    mut members: Vec<Member>,
-    named: &[Exchanger],
-    count: usize,
-) -> Vec<String> {
-    let is_new = |member: &Member| {
-        let name = ascii(&member.smtp_name);
-        !named.iter().any(|mx| mx.host.eq_ignore_ascii_case(&name))
-    };
-    members.sort_by_cached_key(|member| {
-        let pair = format!("{domain} {}", member.smtp_name.to_ascii_lowercase());
-        (is_new(member), *blake3::hash(pair.as_bytes()).as_bytes())
-    });
-    members.dedup_by(|a, b| a.smtp_name.eq_ignore_ascii_case(&b.smtp_name));
-    let mut ranked = Vec::new();
-    for (at, member) in members.iter().enumerate() {
-        let neighbours = members[..at].iter().filter(|it| it.region == member.region);
-        ranked.push((is_new(member), neighbours.count(), at));
-    }
-    ranked.sort_unstable();
-    let chosen = ranked.iter().take(count);
-    let mut names: Vec<String> = chosen
-        .map(|(.., at)| members[*at].smtp_name.clone())
-        .collect();
-    names.sort_unstable();
-    names
-}
-
 /// Has every node check the domain, and brings its state up to date.
 pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, ZoneFindings> {
     Box::pin(async move {
@@ -229,56 +190,4 @@ pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Zone
         }
         ZoneFindings { findings, silent }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use holdfast_mail::NodeId;
-
-    use super::*;
-
-    /// Each node's region is the first letter of its name.
-    fn chosen(domain: usize, nodes: &[&str], named: &[&str], count: usize) -> Vec<String> {
-        let member = |name: &&str| Member {
-            id: NodeId(1),
-            name: String::new(),
-            region: name[..1].to_owned(),
-            cluster_address: String::new(),
-            smtp_name: (*name).to_owned(),
-            smtp_address: String::new(),
-        };
-        let record = |host: &&str| Exchanger {
-            preference: 20,
-            host: (*host).to_owned(),
-        };
-        let domain = Domain::parse(&format!("d{domain}.example")).unwrap();
-        let named: Vec<Exchanger> = named.iter().map(record).collect();
-        choose_mx_hosts(&domain, nodes.iter().map(member).collect(), &named, count)
-    }
-
-    const NODES: [&str; 4] = ["a1", "a2", "b1", "c1"];
-
-    #[test]
-    fn our_hosts_in_a_zone_are_in_different_regions_unless_the_zone_has_others() {
-        for domain in 0..100 {
-            assert_eq!(chosen(domain, &NODES, &[], 3)[1..], ["b1", "c1"]);
-            assert_eq!(chosen(domain, &NODES, &[], 9), NODES);
-            assert_eq!(chosen(domain, &NODES, &["a2"], 3), ["a2", "b1", "c1"]);
-            assert_eq!(chosen(domain, &NODES, &["a1", "a2"], 2), ["a1", "a2"]);
-            assert_eq!(chosen(domain, &["a1", "a1"], &[], 2), ["a1"]);
-        }
-    }
-
-    #[test]
-    fn domains_with_one_host_are_spread_evenly_and_move_only_to_a_new_node() {
-        let mut domains_of = BTreeMap::<String, usize>::new();
-        for domain in 0..4_000 {
-            let host = chosen(domain, &NODES, &[], 1).remove(0);
-            let later = chosen(domain, &[&NODES[..], &["d1"]].concat(), &[], 1).remove(0);
-            assert!(later == host || later == "d1");
-            *domains_of.entry(host).or_default() += 1;
-        }
-        let is_even = |node| (900..1_100).contains(&domains_of[node]);
-        assert!(NODES.into_iter().all(is_even), "{domains_of:?}");
-    }
 }

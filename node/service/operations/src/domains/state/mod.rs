@@ -20,7 +20,9 @@ use holdfast_ledger::customers::allowance::{self, Allowance};
 use holdfast_ledger::customers::notice::shown_address;
 use holdfast_ledger::customers::server_change;
 use holdfast_ledger::query::{self, Hosts, Reach};
-use holdfast_ledger::{Command, KvError, KvRead, Order, Pause, Policy, Stop, ZoneRecord, level};
+use holdfast_ledger::{
+    Command, KvError, KvRead, Member, Order, Pause, Policy, Stop, ZoneRecord, level,
+};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp, mutant};
@@ -28,6 +30,7 @@ use holdfast_transport::primary::health;
 use holdfast_transport::primary::real_mail::RefusedShare;
 
 use super::contract::proof;
+use super::mx_coverage::MxCoverage;
 use super::setup::restored;
 use super::{explain, moved};
 use crate::mail_search::Tally;
@@ -60,6 +63,8 @@ const SENT_ROWS_MAX: usize = 16;
 pub struct DomainState {
     /// The gravest first.
     pub problems: Vec<Problem>,
+    /// A missing host is no problem: one node is enough for the state `protected`.
+    pub mx: MxCoverage,
     pub queued: u64,
     /// When the oldest queued message arrived.
     pub oldest: Option<Timestamp>,
@@ -89,6 +94,8 @@ pub struct States<'a> {
     service: &'a Service,
     now: Timestamp,
     hosts: Hosts,
+    /// They are read when the first domain needs them.
+    members: Vec<Member>,
 }
 
 impl<'a> States<'a> {
@@ -99,6 +106,7 @@ impl<'a> States<'a> {
             service,
             now,
             hosts,
+            members: Vec::new(),
         }
     }
 
@@ -129,6 +137,12 @@ impl<'a> States<'a> {
             let last_read = checked.as_ref().and_then(|it| it.zone.as_ref());
             if let Some(kind) = moved::problem(view, &record, last_read)? {
                 state.add(None, kind);
+            }
+            if let Some(zone) = last_read {
+                if self.members.is_empty() {
+                    self.members = query::members(view)?;
+                }
+                state.mx = MxCoverage::read(view, domain, &self.members, &zone.nodes)?;
             }
             let mut zone = self.zone(checked)?;
             if zone.is_some() && restored::leaves_zone_alone(view, &record, self.now)? {

@@ -47,7 +47,8 @@ fn finding(member: &Member, result: &InboundResult) -> Finding {
     } = member;
     let dead = result.dead_addresses.join(" or ");
     let found = format!("no other node reaches port 25 of {smtp_name} at {dead}");
-    let open = format!("open incoming port 25 in the firewalls of {name} and of its hosting provider");
+    let open =
+        format!("open incoming port 25 in the firewalls of {name} and of its hosting provider");
     match result.reachability() {
         Reachability::Reachable if dead.is_empty() => {
             Inbound.good(name, format!("another node reaches port 25 of {smtp_name}"))
