@@ -1,6 +1,6 @@
 //! Whether the cluster can accept mail at this moment. That depends on quorum and disks, which are not in the ledger.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -8,8 +8,9 @@ use holdfast_cluster::NodeReport;
 use holdfast_cluster::membership::fails_self_test;
 use holdfast_ledger::customers::allowance;
 use holdfast_ledger::{Member, query};
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::dns::ascii;
+use parking_lot::Mutex;
 
 use crate::Cluster;
 use crate::private_addresses::PrivateAddresses;
@@ -25,6 +26,10 @@ pub struct Service {
     /// This node's cache, because the state of each domain needs it.
     pub private_addresses: Arc<PrivateAddresses>,
 }
+
+/// When each node's port 25 was last reached from outside. The time stays while the node does not answer.
+#[derive(Default)]
+struct PortsReached(Mutex<BTreeMap<NodeId, Timestamp>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
@@ -77,8 +82,18 @@ impl Cluster {
         self.disk_share().is_some_and(is_beyond)
     }
 
+    /// When each node's port 25 was last reached from outside, as far as this node has heard.
+    pub fn ports_reached(&self) -> BTreeMap<NodeId, Timestamp> {
+        self.cache::<PortsReached>().0.lock().clone()
+    }
+
     /// Returns the members that answer and accept mail, and stores their names for [`Service::live`].
     pub fn note_reports(&self, reports: &[NodeReport]) -> Vec<Member> {
+        let reached = reports.iter().filter_map(|report| {
+            let ms = report.status.as_ref().ok()?.port_25_reached_ms;
+            (ms > 0).then_some((report.member.id, Timestamp(ms)))
+        });
+        self.cache::<PortsReached>().0.lock().extend(reached);
         let takes_mail = |member: &Member| {
             let its = reports.iter().find(|report| report.member.id == member.id);
             let status = its.and_then(|report| report.status.as_ref().ok());

@@ -46,6 +46,7 @@ use holdfast_context::Cluster;
 use holdfast_context::history::trace_event;
 use holdfast_context::observe::Metrics;
 use holdfast_ledger::query;
+use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_net::TcpConnection;
 use holdfast_net::accept::{self, ConnectionHandler};
@@ -303,6 +304,10 @@ impl ConnectionHandler for Port {
     async fn serve(&self, stream: TcpConnection, client: SocketAddr) {
         let shared = &self.shared;
         let client = client.ip();
+        if self.kind == ListenerKind::Exchange && is_public(client) {
+            let cluster = &shared.cluster;
+            cluster.activity().reached_from_outside(cluster.time());
+        }
         let domains = self.primaries.at(client);
         if !domains.is_empty() {
             let under_way = Ticker::for_task("a primary has connected");

@@ -1,4 +1,4 @@
-//! One domain: its problems, its settings in sentences, its open mail and its outages.
+//! One domain: its problems, MX hosts, outages, queued mail and settings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,8 @@ use super::markdown::Prose;
 use super::page::{Answer, Frame, Refusal, encoded, label, render};
 use super::session::SignedIn;
 use super::trace::{Row, with_common_cause};
+use crate::domain_status::protection::Protection;
+use crate::domain_status::settings_table::{self, SettingRow};
 use crate::web::filters;
 
 /// The limit for each of the two tables: messages and outages.
@@ -39,6 +41,9 @@ struct Page {
     domain: Summary,
     refused: u64,
     buttons: Vec<Button>,
+    /// `None`: the domain is only ordered.
+    protection: Option<Protection>,
+    settings: Vec<SettingRow>,
     says: Vec<Prose>,
     trace: String,
     rows: Vec<Row>,
@@ -75,7 +80,21 @@ pub(super) async fn show(
         0 => Vec::new(),
         _ => open_mail(&console, &name).await?,
     };
+    let cluster = console.cluster.clone();
     let page = console.cluster.read_long(move |view| {
+        let (protection, settings) = match &domain.stage {
+            Stage::Proven(record) => (
+                Some(Protection::read(
+                    &cluster,
+                    view,
+                    record,
+                    &domain.state,
+                    Audience::Operator,
+                )?),
+                settings_table::read(view, &record.name)?,
+            ),
+            Stage::Ordered(_) => (None, Vec::new()),
+        };
         let actions = actions(view, &domain)?.into_iter();
         let sentences = report::sentences(view, &domain, Units::InWords)?.into_iter();
         // The details name an order, which has no mail yet.
@@ -90,6 +109,8 @@ pub(super) async fn show(
                 }
                 Stage::Ordered(_) => 0,
             },
+            protection,
+            settings,
             says: sentences.map(Prose::with_commands).collect(),
             trace: format!("/trace?to={}", encoded(&format!("@{name}"))),
             rows,

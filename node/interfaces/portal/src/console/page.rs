@@ -19,6 +19,7 @@ use crate::web::{self, FOR_EVER, Problem, time, with_retry};
 
 const STYLE: &str = concat!(
     include_str!("console.css"),
+    include_str!("../domain_status/protection/protection.css"),
     include_str!("../web/chart/chart.css")
 );
 const SCRIPT: &str = concat!(

@@ -6,7 +6,9 @@ pub(crate) mod grace;
 pub(crate) mod headline;
 pub(crate) mod lookup;
 mod other_problems;
+pub(crate) mod protection;
 pub(crate) mod replies;
+pub(crate) mod settings_table;
 
 use std::time::Duration;
 
@@ -19,7 +21,6 @@ use holdfast_operations::domains::state::{DomainState, Kind, States, quota};
 use holdfast_operations::mail_search::{self, Tally};
 
 use super::Portal;
-use crate::page::{bytes, count, grouped};
 use grace::Grace;
 
 /// How long the overview names an outage that has ended.
@@ -196,19 +197,6 @@ impl DomainStatus {
 
     /// `41 MB of 1.0 GB, 97 of 100 messages`
     pub(super) fn quota_text(&self) -> String {
-        let stored = self.quota_usage;
-        let of_bytes = |quota| format!("{} of {}", bytes(stored.bytes), bytes(quota));
-        let of_messages = |quota| {
-            format!(
-                "{} of {}",
-                grouped(stored.messages),
-                count(quota, "message")
-            )
-        };
-        let parts = [
-            self.policy.quota_bytes.map(of_bytes),
-            self.policy.quota_messages.map(of_messages),
-        ];
-        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+        settings_table::quota_text(&self.policy, self.quota_usage)
     }
 }

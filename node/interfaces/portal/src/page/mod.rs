@@ -23,6 +23,7 @@ pub(super) use crate::web::{Problem, html, render, with_retry};
 const STYLE: &str = concat!(
     include_str!("style.css"),
     include_str!("../inbox/mail.css"),
+    include_str!("../domain_status/protection/protection.css"),
     include_str!("../web/chart/chart.css")
 );
 const SCRIPT: &str = concat!(

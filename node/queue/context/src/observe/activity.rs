@@ -67,6 +67,8 @@ pub struct Activity {
     delivered: AtomicU64,
     closed: AtomicBool,
     port_25: Mutex<Port25Faults>,
+    /// In milliseconds of the cluster's time. 0: not since the node started.
+    reached_ms: AtomicU64,
     tries: Mutex<BTreeMap<Domain, Attempts>>,
     bounced: Mutex<BTreeMap<Bounced, u64>>,
     /// How many messages of a domain expired, and when that happened last.
@@ -105,6 +107,11 @@ impl Activity {
 
     pub fn set_port_25_faults(&self, faults: Port25Faults) {
         *self.port_25.lock() = faults;
+    }
+
+    /// A client with a public address has connected to port 25, or another node has read the greeting there.
+    pub fn reached_from_outside(&self, at: Timestamp) {
+        self.reached_ms.store(at.0, Ordering::Relaxed);
     }
 
     /// Notes when the domain is tried next. `None` if it is tried now, or by another node.
@@ -183,6 +190,7 @@ impl Activity {
         let port_25 = self.port_25_faults();
         status.port_25_unreachable = port_25.is_unreachable;
         status.dead_mx_addresses = port_25.dead_addresses;
+        status.port_25_reached_ms = self.reached_ms.load(Ordering::Relaxed);
         status.blocked = self.blocked.list();
         if asked.with_tries {
             let of = |(domain, tried): (&Domain, &Attempts)| wire::Try {

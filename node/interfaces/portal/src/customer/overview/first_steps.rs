@@ -10,8 +10,11 @@ use crate::domain_status::DomainStatus;
 
 #[derive(Default)]
 pub(crate) struct FirstSteps {
-    /// The checklist on the overview. Empty: all required steps are done.
+    /// The steps that are left. Empty: all required steps are done.
     pub(crate) steps: Vec<Step>,
+    pub(crate) done: usize,
+    /// The domain is not protected yet, so the steps matter most.
+    pub(crate) come_first: bool,
     /// Only so many of so many people would get into their inboxes.
     pub(crate) some_people: Option<(u64, u64)>,
 }
@@ -22,7 +25,7 @@ pub(crate) struct Step {
     /// The path of the step's page. A relative one is below `/d/DOMAIN/`.
     pub(crate) path: &'static str,
     pub(crate) is_needed: bool,
-    pub(crate) is_done: bool,
+    is_done: bool,
     /// The words of a button that declines the step.
     pub(crate) decline: Option<&'static str>,
 }
@@ -101,8 +104,11 @@ pub(crate) fn read(
                 are_rejected: check.is_rejected && status.offers_reading(),
             }),
     };
+    let (done, steps): (Vec<_>, _) = progress.steps().into_iter().partition(|it| it.is_done);
     Ok(FirstSteps {
-        steps: progress.steps(),
+        steps,
+        done: done.len(),
+        come_first: !progress.is_protected,
         some_people: people.filter(|(ready, all)| ready < all),
     })
 }
@@ -157,7 +163,7 @@ impl Progress {
             path: "inboxes",
             is_needed: true,
             is_done,
-            decline: (!is_done).then_some("We do not need webmail"),
+            decline: Some("We do not need webmail"),
         });
         let recovery = self.has_recovery_address.map(|is_done| Step {
             title: "Add a recovery address",

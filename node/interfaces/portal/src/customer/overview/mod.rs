@@ -5,12 +5,12 @@
 //! | the alarm, the headline, and the sentences about server and queue | `domain_status/headline.rs` |
 //! | the boxes about other problems | `domain_status/other_problems.rs` |
 //! | the checklist of a new domain | `first_steps.rs` |
-//! | the table of the main settings | `settings_table.rs` |
+//! | the MX hosts, and the outages | `domain_status/protection/` |
+//! | the table of the main settings | `domain_status/settings_table.rs` |
 //! | updates while the page is open | `live.rs` |
 
 pub(crate) mod first_steps;
 pub(crate) mod live;
-pub(crate) mod settings_table;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +28,11 @@ use holdfast_operations::self_service::deliver_now::Outcome;
 use super::deliver_now::outcome_text;
 use super::session::SignedIn;
 use crate::Portal;
+use crate::domain_status::DomainStatus;
 use crate::domain_status::headline::Summary;
 use crate::domain_status::lookup::names_after;
+use crate::domain_status::protection::Protection;
+use crate::domain_status::settings_table::{self, SettingRow};
 use crate::page::{Frame, Problem, render};
 use crate::web::filters;
 use first_steps::FirstSteps;
@@ -43,7 +46,7 @@ const ATTEMPT_SHOWN_FOR: Duration = Duration::from_secs(60);
 struct Page {
     frame: Frame,
     summary: Summary,
-    first: FirstSteps,
+    cards: OverviewCards,
     /// What happens to mail now.
     rules: Vec<Sentence>,
     notice: String,
@@ -56,7 +59,34 @@ struct Page {
 struct SummaryPart<'a> {
     frame: &'a Frame,
     summary: &'a Summary,
+    cards: OverviewCards,
+}
+
+/// What the page shows below the headline and its boxes.
+struct OverviewCards {
     first: FirstSteps,
+    protection: Protection,
+    /// The states that have mail, and how many messages each.
+    counters: Vec<(MailState, u64)>,
+    settings: Vec<SettingRow>,
+}
+
+impl OverviewCards {
+    fn read(
+        portal: &Portal,
+        account: &str,
+        record: &DomainRecord,
+        status: &DomainStatus,
+    ) -> Result<Self, Problem> {
+        let (cluster, view) = (&portal.cluster, &portal.cluster.view());
+        let counters = MailState::OPEN.map(|state| (state, status.tally.in_state(state)));
+        Ok(Self {
+            first: first_steps::read(portal, account, &record.name, status)?,
+            protection: Protection::read(cluster, view, record, &status.state, Audience::Customer)?,
+            counters: counters.into_iter().filter(|it| it.1 > 0).collect(),
+            settings: settings_table::read(view, &record.name)?,
+        })
+    }
 }
 
 /// The list of rules, which is updated too.
@@ -77,7 +107,7 @@ pub(crate) fn parts(
     let summary = SummaryPart {
         frame,
         summary: &summary,
-        first: first_steps::read(portal, &frame.who, &record.name, &summary.status)?,
+        cards: OverviewCards::read(portal, &frame.who, record, &summary.status)?,
     };
     let summary = crate::web::html(&summary)?;
     let rules = crate::web::html(&RulesPart { rules })?;
@@ -121,12 +151,7 @@ pub(crate) async fn show(
     let is_too_often = done.done == "often";
     render(&Page {
         frame: Frame::new(&who, record.name.as_str(), "overview"),
-        first: first_steps::read(
-            &portal,
-            &who.session.account.name,
-            &record.name,
-            &summary.status,
-        )?,
+        cards: OverviewCards::read(&portal, &who.session.account.name, &record, &summary.status)?,
         rules: rules(&portal, &record)?,
         notice: match outcome {
             Some(outcome) => outcome_text(outcome, &summary.status),

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::inbound_result::Reachability;
 use holdfast_cluster_proto::{Envelope, GreetingRequest, InboundRequest, InboundResult};
 use holdfast_context::Cluster;
 use holdfast_context::observe::activity::Port25Faults;
@@ -108,6 +109,9 @@ async fn check_own_port(cluster: &Cluster, witness: &str) -> InboundResult {
     // A drill closes the port on purpose.
     if !matches!(cluster.drill_under_way(), Ok(None)) {
         return verdict::untested("a drill is running");
+    }
+    if result.reachability() == Reachability::Reachable {
+        cluster.activity().reached_from_outside(cluster.time());
     }
     let faults = history.lock().record(&result, cluster.time());
     publish(cluster, faults);
