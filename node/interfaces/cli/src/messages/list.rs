@@ -10,6 +10,7 @@ use holdfast_mail::released;
 use holdfast_operations::mail_search::State;
 use serde_json::json;
 
+use super::listing::{ListedMail, lay_out};
 use super::states::{self, FinishedStates, OpenStates};
 use super::{Filter, clock, wanted, word_of};
 use crate::client::{self, Client};
@@ -64,17 +65,7 @@ pub(super) async fn run(
     };
     which.ended.narrow(client, &mut asked).await?;
     let mut list = client::untimed(failed, client.mail_list(asked).await)?;
-    let columns = [
-        "ID",
-        "AGE",
-        "BYTES",
-        "FROM",
-        "TO",
-        "TRIES",
-        "STATE",
-        "LAST REPLY",
-    ];
-    let mut table = output::table(&columns, &["AGE", "BYTES", "TRIES"]);
+    let mut rows = Vec::new();
     let mut last_progress = Instant::now();
     while let Some(mail) = client::next(failed, &mut list).await? {
         for node in &mail.silent_nodes {
@@ -94,7 +85,7 @@ pub(super) async fn run(
             // One line at a time: the list may not fit into memory.
             output.json("mail/v1", &as_json(&mail))?;
         } else {
-            table.add_row(as_row(
+            rows.push(as_row(
                 &mail,
                 which.filter.to.as_deref().unwrap_or_default(),
             ));
@@ -103,14 +94,14 @@ pub(super) async fn run(
     if output.is_json() {
         return Ok(());
     }
-    if table.is_empty() && which.held {
+    if rows.is_empty() && which.held {
         eprintln!("No such mail is queued. Mail on hold: holdfast mail list --on-hold");
-    } else if table.is_empty() {
+    } else if rows.is_empty() {
         eprintln!("There is no such mail.");
     } else {
-        output.table(&table)?;
+        output.line(lay_out(&rows, output::terminal_columns()))?;
     }
-    if u64::try_from(table.row_count()).is_ok_and(|rows| rows == limit) {
+    if u64::try_from(rows.len()).is_ok_and(|rows| rows == limit) {
         eprintln!("There may be more. To see it: --limit N, or --json for all");
     }
     Ok(())
@@ -126,7 +117,7 @@ fn missing_option(name: &str) -> String {
         None if name.contains('@') => format!("list --to {name}   (or --from)"),
         None => format!("list --domain {name}"),
     };
-    format!("{name:?} needs an option. Type: holdfast mail {line}")
+    format!("{name:?} needs an option. Run: holdfast mail {line}")
 }
 
 /// The states to list. An empty list stands for all open mail.
@@ -140,7 +131,7 @@ fn states(which: &ListMail) -> Vec<String> {
 }
 
 /// Of several recipients, it shows the first that contains `wanted`.
-fn as_row(mail: &Mail, wanted: &str) -> Vec<String> {
+fn as_row(mail: &Mail, wanted: &str) -> ListedMail {
     let now = Now(mail.now_ms);
     let all = &mail.recipients;
     let shown = all.iter().find(|it| has_part(it, wanted)).or(all.first());
@@ -148,21 +139,21 @@ fn as_row(mail: &Mail, wanted: &str) -> Vec<String> {
     if all.len() > 1 {
         to = format!("{to} and {} more", all.len() - 1);
     }
-    vec![
-        mail.id.clone(),
-        now.age(mail.received_at_ms),
-        output::bytes(mail.bytes),
-        if mail.reverse_path.is_empty() {
+    ListedMail {
+        id: mail.id.clone(),
+        age: now.age(mail.received_at_ms),
+        bytes: output::bytes(mail.bytes),
+        from: if mail.reverse_path.is_empty() {
             "<>".to_owned()
         } else {
             output::plain(&to_unicode(&mail.reverse_path))
         },
         to,
         // While a primary cannot be reached, its messages have no attempts of their own.
-        mail.attempts.max(mail.tries).to_string(),
-        state_in_words(mail, now),
-        output::plain(&last_reason(mail)),
-    ]
+        tries: mail.attempts.max(mail.tries).to_string(),
+        state: state_in_words(mail, now),
+        reason: output::plain(&released::without_error_numbers(&last_reason(mail))),
+    }
 }
 
 /// The state, and what comes next.
@@ -287,7 +278,7 @@ mod tests {
             ("deleted", "deleted", "deleted"),
             ("notification", "notification", "notification"),
         ] {
-            assert_eq!(as_row(&mail(state), "")[6], shown);
+            assert_eq!(as_row(&mail(state), "").state, shown);
             let json = as_json(&mail(state));
             assert_eq!(
                 (&json["status"], &json["state"]),

@@ -4,6 +4,7 @@ mod decide;
 mod deliver;
 pub(crate) mod fates;
 mod list;
+mod listing;
 mod show;
 mod states;
 mod trace;

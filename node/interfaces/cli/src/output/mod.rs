@@ -5,7 +5,7 @@
 pub(crate) mod confirm;
 pub(crate) mod progress;
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, Row, Table};
@@ -210,6 +210,18 @@ pub(crate) fn time(ms: u64) -> Option<String> {
 /// For a field of a reply in which an empty text means "not set". JSON then has `null`.
 pub(crate) fn non_empty(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
+}
+
+/// The width for standard output: `COLUMNS`, or that of the terminal. `None`: it is a pipe or a file.
+pub(crate) fn terminal_columns() -> Option<usize> {
+    let named = std::env::var("COLUMNS").ok().and_then(|it| it.parse().ok());
+    let of_terminal = || {
+        let size = io::stdout()
+            .is_terminal()
+            .then(ratatui::crossterm::terminal::size);
+        Some(usize::from(size?.ok()?.0))
+    };
+    named.or_else(of_terminal).filter(|columns| *columns > 0)
 }
 
 /// Breaks a text between words into lines of at most so many columns.
