@@ -24,7 +24,10 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "holdfast cluster",
         &[
             ("Members", "status init invite join leave transfer-leader"),
-            ("Settings, DNS and certificates", "settings dns acme rotate-ca"),
+            (
+                "Settings, DNS and certificates",
+                "settings dns acme rotate-ca",
+            ),
             (
                 "Upgrade and recovery",
                 "finalize-upgrade recover nodes-back",
@@ -126,6 +129,13 @@ const HABITS: &[(&str, &str)] = &[
     ),
 ];
 
+/// Verbs that people look for below `node`.
+const NODE_HABITS: &[(&str, &str)] = &[
+    ("list ls status", "holdfast cluster status"),
+    ("add join", "holdfast cluster invite"),
+    ("remove rm delete leave", "holdfast cluster leave NODE"),
+];
+
 /// Parses the command line. After printing help or a usage error, exits as clap does.
 pub(crate) fn parse() -> Cli {
     let mut command = with_help_layout(Cli::command(), "holdfast");
@@ -143,7 +153,13 @@ fn with_habit(mut error: clap::Error) -> clap::Error {
     let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) else {
         return error;
     };
-    let habit = HABITS
+    let mut before = std::env::args_os().take_while(|it| it != typed.as_str());
+    let habits = if before.any(|it| it == "node") {
+        NODE_HABITS
+    } else {
+        HABITS
+    };
+    let habit = habits
         .iter()
         .find(|(words, _)| words.split(' ').any(|it| it == typed));
     if let Some((_, right)) = habit {

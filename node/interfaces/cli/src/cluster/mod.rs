@@ -120,7 +120,7 @@ pub(crate) struct Leave {
     /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation
+    /// Do not ask for confirmation. Without a terminal, as in a script, the command never asks
     #[arg(long)]
     yes: bool,
 }
@@ -276,6 +276,10 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
             if !confirmed(&leave_question(&status, &node, &trial))? {
                 return output.line("Nothing was changed.");
             }
+        } else if !yes {
+            output.remark(&format!(
+                "There is no terminal to ask at, so {node} is removed without confirmation."
+            ));
         }
     }
     follow(&failed, client.leave(asked(dry_run)).await, on_stderr)

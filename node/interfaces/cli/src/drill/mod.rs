@@ -210,19 +210,8 @@ async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<E
             )
         })?;
         let Some(drill) = next else { break };
-        if !output.is_json() {
-            if last.is_none() {
-                eprintln!("{}", plan(&drill, asked.dry_run));
-            }
-            // Nodes may report an early event late.
-            let seen = last.as_ref().map_or(&[][..], |last| &last.events);
-            for event in drill.events.iter().filter(|event| !seen.contains(event)) {
-                eprintln!(
-                    "  t+{:<7} {}",
-                    seconds(event.at_ms),
-                    output::plain(&event.what)
-                );
-            }
+        if !output.is_json() && last.is_none() {
+            eprintln!("{}", plan(&drill, asked.dry_run));
         }
         last = Some(drill);
     }
@@ -246,7 +235,7 @@ fn plan(drill: &DrillRecord, dry_run: bool) -> String {
         return what;
     }
     format!(
-        "Drill {}: {what}\nIt ends by itself, even if you close this terminal. To end it now: holdfast drill stop",
+        "Drill {}: {what}\nThe report follows at its end. It goes on if you close this terminal. To end it now: holdfast drill stop",
         drill.id
     )
 }

@@ -99,7 +99,7 @@ fn chart(html: &mut String, drill: &Drill, report: &DrillReport) {
     let y = |count: u64| (ABOVE + HEIGHT) as f64 - (count * HEIGHT) as f64 / most as f64;
     let bottom = ABOVE + HEIGHT;
     let mut svg = format!(
-        "<svg viewBox=\"0 0 {WIDTH} {}\" role=img aria-label=\"canaries accepted and delivered in each second\">",
+        "<svg viewBox=\"0 0 {WIDTH} {}\" role=img aria-label=\"test messages accepted and delivered in each second\">",
         bottom + BELOW
     );
     let mut put = |text: String| svg.push_str(&text);
@@ -200,7 +200,7 @@ mod tests {
             events: vec![event(1_000, "n1: cut off"), event(2_100, "n2 leads")],
             report: Some(DrillReport {
                 verdict: DrillVerdict::Passed.into(),
-                why: "every canary arrived, once".to_owned(),
+                why: "every test message arrived, once".to_owned(),
                 injected_ms: 1_000,
                 healed_ms: 4_000,
                 leader_ms: Some(1_100),
@@ -212,7 +212,7 @@ mod tests {
         };
         let page = page(&drill);
         assert!(
-            page.contains("PASSED: every canary arrived, once"),
+            page.contains("PASSED: every test message arrived, once"),
             "{page}"
         );
         assert!(page.contains("of &lt;n1&gt;"), "{page}");

@@ -45,7 +45,16 @@ pub(super) fn lay_out(rows: &[ListedMail], columns: Option<usize>) -> String {
 }
 
 fn one_line_each(rows: &[ListedMail], reason: impl Fn(&ListedMail) -> String) -> String {
-    let header = ["ID", "AGE", "BYTES", "FROM", "TO", "TRIES", "STATE", "WHY"];
+    let header = [
+        "ID",
+        "AGE",
+        "BYTES",
+        "FROM",
+        "TO",
+        "TRIES",
+        "STATE",
+        "LAST REPLY",
+    ];
     let mut table = output::table(&header, &NUMBERS);
     for it in rows {
         let why = reason(it);

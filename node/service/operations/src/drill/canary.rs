@@ -87,7 +87,7 @@ impl CanarySender {
                         tracing::debug!(
                             node = member.name,
                             number,
-                            "a canary was not accepted: {why}"
+                            "a test message was not accepted: {why}"
                         );
                     }
                 }

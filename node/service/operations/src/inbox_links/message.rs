@@ -101,7 +101,7 @@ impl Mailer<'_> {
             "Date: {}\r\nFrom: {} <no-reply@{host}>\r\nTo: <{to}>\r\nMessage-ID: <{}@{host}>\r\nSubject: {}\r\n\
              Auto-Submitted: auto-generated\r\n",
             self.cluster.time().rfc5322(),
-            branding.sender("Backup mail service"),
+            branding.sender_for(self.domain),
             draft.id(),
             encoded(&text.subject),
         );

@@ -3,6 +3,7 @@
 use askama::Template;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_mail::Domain;
 use holdfast_mail::content::quoted_printable::Quoted;
 
 use super::message::encoded;
@@ -34,16 +35,30 @@ struct Html<'a> {
     signature: &'a str,
 }
 
+fn display_name(name: &str) -> String {
+    if name.is_ascii() {
+        format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\""))
+    } else {
+        encoded(name)
+    }
+}
+
 impl Branding {
     /// The display name for the From field. `otherwise` is for a provider without a name.
     pub(crate) fn sender(&self, otherwise: &str) -> String {
         match self.brand.name.as_str() {
             "" => otherwise.to_owned(),
-            name if name.is_ascii() => {
-                format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\""))
-            }
-            name => encoded(name),
+            name => display_name(name),
         }
+    }
+
+    /// The sender's name in mail to a company's users. They know their domain, but perhaps not its provider.
+    pub(crate) fn sender_for(&self, domain: &Domain) -> String {
+        let domain = domain.to_unicode();
+        display_name(&match self.brand.name.as_str() {
+            "" => format!("Backup mail for {domain}"),
+            name => format!("{name} for {domain}"),
+        })
     }
 
     /// The MIME fields of the header, and the body. Without logo and colour, that is plain text.

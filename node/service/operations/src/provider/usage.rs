@@ -1,5 +1,6 @@
 //! What domains used in a month.
 
+use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::{KvError, KvRead, Month, USAGE_MONTHS, Usage, query};
 use holdfast_mail::Domain;
 
@@ -38,7 +39,8 @@ pub fn page(
     let mut found = Vec::new();
     while found.len() < limit {
         let mut domains = query::used_domains(view, month, after.as_ref(), limit - found.len())?;
-        for domain in &domains {
+        // The messages of drills are no customer's.
+        for domain in domains.iter().filter(|it| it.as_str() != DRILL_DOMAIN) {
             found.extend(query::usage(view, domain, month)?);
             if found.len() >= limit {
                 break;

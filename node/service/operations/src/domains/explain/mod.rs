@@ -29,23 +29,16 @@ pub const BY_MX: &str = "mx";
 /// The count of refused messages stops here.
 pub const REFUSED_MAX: usize = 10_000;
 
-/// How sizes and durations are written.
+/// How durations are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Units {
-    /// `3085 bytes`, `1m48s`: for the command line.
+    /// `1m48s`: for the command line.
     AsTyped,
-    /// `3.1 kB`, `1 minute`: for pages.
+    /// `1 minute`: for pages.
     InWords,
 }
 
 impl Units {
-    fn size(self, number: u64) -> String {
-        match self {
-            Self::AsTyped => format!("{number} bytes"),
-            Self::InWords => bytes(number),
-        }
-    }
-
     fn span(self, time: Duration) -> String {
         match self {
             Self::AsTyped => span(time),
@@ -65,7 +58,7 @@ pub fn sentences(
     // The ledger's time stands still without commands, and a session whose node has died sends none.
     let is_open = |session: &ReceiveSession| now.max(holdfast_cluster::now()) < session.until;
     let session = query::receive_session(view, domain)?.filter(is_open);
-    let hosts = hosts(view, domain, units)?;
+    let hosts = hosts(view, domain)?;
     let real_mail = RealMail::read(view, domain, now)?;
     let mut says = explain(&Facts {
         units,
@@ -105,7 +98,7 @@ pub fn sentences(
 }
 
 /// What becomes of mail for hosts below the domain. `None`: they have no mail and get none.
-fn hosts(view: &dyn KvRead, domain: &Domain, units: Units) -> Result<Option<String>, KvError> {
+fn hosts(view: &dyn KvRead, domain: &Domain) -> Result<Option<String>, KvError> {
     let (stored, hosts) = query::subdomain_counts(view, domain)?;
     let takes = query::route(view, domain)?.direct;
     let signed_in_only = query::policy(view, domain)?.signed_in_only;
@@ -126,7 +119,7 @@ fn hosts(view: &dyn KvRead, domain: &Domain, units: Units) -> Result<Option<Stri
         _ => format!(
             "; now: {} messages, {} for {hosts} of them",
             stored.messages,
-            units.size(stored.bytes)
+            bytes(stored.bytes)
         ),
     };
     let domain = domain.to_unicode();
@@ -296,10 +289,7 @@ fn arrival(facts: &Facts<'_>) -> String {
         (messages, size) => {
             let parts = [
                 messages.map(|quota| format!("{} of {quota} messages", stored.messages)),
-                size.map(|quota| match facts.units {
-                    Units::AsTyped => format!("{} of {quota} bytes", stored.bytes),
-                    Units::InWords => format!("{} of {}", bytes(stored.bytes), bytes(quota)),
-                }),
+                size.map(|quota| format!("{} of {}", bytes(stored.bytes), bytes(quota))),
             ];
             let parts: Vec<_> = parts.into_iter().flatten().collect();
             format!("{} are used", parts.join(" and "))
@@ -357,7 +347,7 @@ fn quota(facts: &Facts<'_>) -> Option<String> {
     let open = "The quota counts mail that is queued, refused, on hold or deleted";
     let rest = match facts.policy.quota_bytes {
         Some(quota) if facts.stored.bytes > 0 && !is_full(facts.policy, facts.stored) => {
-            let rest = facts.units.size(quota.saturating_sub(facts.stored.bytes));
+            let rest = bytes(quota.saturating_sub(facts.stored.bytes));
             format!(" A message of more than {rest} does not fit now.")
         }
         _ => String::new(),
