@@ -50,8 +50,8 @@ fn ten_commands_protect_a_domain_deliver_a_message_and_pass_a_drill() {
         wait_until_it_says(&servers[ANY], "holdfast domain list", " protected");
         assert_eq!(internet.primary.wait_for(1)[0].subject(), "test");
         let status = enter(&servers[ANY], "holdfast status");
-        let honest = "Healthy. The cluster can lose 1 node. No region is set for mx1, mx2, mx3";
-        assert!(status.starts_with(honest), "{status}");
+        let healthy = "Healthy. The cluster can lose 1 node, or 1 region.";
+        assert!(status.starts_with(healthy), "{status}");
         let logs: String = servers.iter().map(package::log).collect();
         for what in ["accepted", "delivered"] {
             let mut lines = logs
@@ -107,10 +107,10 @@ pub(super) fn follow(servers: &[Server], dns: IpAddr, mut publish: impl FnMut(&s
             if line.starts_with("holdfast domain add") {
                 assert_the_joins_logged_no_warning(servers);
             }
-            let typed = if let Some(start) = line.strip_suffix("TOKEN") {
+            let typed = if let Some((start, options)) = line.split_once("TOKEN") {
                 let pasted: String = to_paste.remove(0);
                 assert!(pasted.starts_with(start), "{pasted}");
-                pasted
+                pasted + options
             } else if line == "holdfast drill run" {
                 format!("{line} --duration 20s")
             } else {

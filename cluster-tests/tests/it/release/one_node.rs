@@ -6,7 +6,7 @@ use holdfast_cluster_tests::story::send;
 use super::install_page::{Internet, enter, lines_to_paste, wait_until_it_says};
 use holdfast_cluster_tests::story::package::{self, FILE};
 
-const SETUP: &str = "holdfast setup mx1.holdfast.example --region eu";
+const SETUP: &str = "holdfast setup mx1.holdfast.example --region eu --postmaster ops@example.org";
 
 #[test]
 #[ignore = "needs systemd; needs root"]
@@ -49,6 +49,8 @@ fn one_node_keeps_mail_through_a_restart_and_grows_to_three() {
         let lines = lines_to_paste(&enter(first, SETUP));
         a_cluster_that_was_created_by_mistake_is_not_taken_for_a_join(&servers[1], &lines[0]);
         a_firewall_is_named_and_uses_up_no_token(&servers[..2], &lines[0]);
+        servers[2].must("systemd-run --unit web --socket-property ListenStream=80 sleep 1000");
+        assert!(enter(&servers[2], &format!("{} 2>&1", lines[1])).contains("port 80 is in use"));
         for (server, line) in servers[1..].iter().zip(&lines) {
             enter(server, line);
             enter(server, line);
@@ -57,9 +59,10 @@ fn one_node_keeps_mail_through_a_restart_and_grows_to_three() {
         fails(
             first,
             "holdfast doctor --cluster",
-            "no drill has rehearsed the failure of a node",
+            "no drill has tested the failure of a node",
         );
         a_zone_with_one_node_is_pointed_out(first, &mut internet);
+        the_new_nodes_have_the_clusters_settings(&servers, &mut internet);
     });
 }
 
@@ -132,16 +135,71 @@ fn a_zone_with_one_node_is_pointed_out(server: &Server, internet: &mut Internet)
     );
     let says = |line: &str, words: &str| package::said(&server.run(line)).contains(words);
     enter(server, "holdfast domain check example.org");
-    let fault = "fault      domains      1 domain, 0 not protected, 1 with only one node in the MX records (example.org)";
+    let fault = "fault      domains      1 domain, 0 not protected, 1 with MX records missing (example.org)";
     wait_until_it_says(server, doctor, fault);
-    assert!(says(show, "only one node"));
+    assert!(says(
+        show,
+        "MX records are missing for mx2.holdfast.example, mx3.holdfast.example"
+    ));
+    assert!(says(
+        "holdfast domain list",
+        " protected (1 of 3 MX records)"
+    ));
+    assert!(says(
+        "holdfast domain list --json",
+        r#""missing_mx_hosts":["mx2.holdfast.example","#
+    ));
 
     enter(server, "holdfast plan add small --price '5 EUR' --hosts 1");
-    enter(server, "holdfast domain set example.org --plan small");
-    assert!(!says(show, "only one node") && !says(doctor, "only one node"));
-    enter(server, "holdfast domain set example.org --plan none");
+    assert!(!says("holdfast domain set example.org --plan small", "MX"));
+    assert!(!says(show, "MX records are missing") && !says(doctor, "MX records missing"));
+    let said = enter(server, "holdfast domain set example.org --plan none");
+    let (_, records) = said.split_once("in its DNS zone:\n").expect(&said);
+    let records = Vec::from_iter(records.lines().filter(|it| it.contains(" MX ")));
+    assert_eq!(records.len(), 2, "{said}");
 
-    internet.publish("example.org. MX 20 mx2.holdfast.example.\n");
-    enter(server, "holdfast domain check example.org");
-    assert!(!says(show, "only one node"));
+    for (record, state) in records
+        .iter()
+        .zip([" protected (2 of 3 MX records)\n", " protected\n"])
+    {
+        internet.publish(&format!("{record}\n"));
+        wait_until_it_says(
+            server,
+            "holdfast domain check example.org; holdfast domain list",
+            state,
+        );
+    }
+}
+
+/// Only the first machine's file names a postmaster, and the third machine had a web server when it was set up.
+fn the_new_nodes_have_the_clusters_settings(servers: &[Server], internet: &mut Internet) {
+    let mut mails = internet.primary.received().len();
+    let mut postmaster_at = |server: &Server| {
+        let node = (server.address(), 25).into();
+        assert_eq!(
+            send(node, "bob@sender.example", "postmaster", "hello").code,
+            250
+        );
+        mails += 1;
+        internet.primary.wait_for(mails)[mails - 1].to.clone()
+    };
+    assert_eq!(postmaster_at(&servers[2]), ["ops@example.org"]);
+    let said = enter(
+        &servers[2],
+        "holdfast cluster settings --postmaster it@example.org",
+    );
+    assert!(said.contains("mx1 uses its own value"), "{said}");
+    assert_eq!(postmaster_at(&servers[2]), ["it@example.org"]);
+    assert_eq!(postmaster_at(&servers[0]), ["ops@example.org"]);
+
+    let has_port_80 = |server: &Server| {
+        server
+            .run("systemctl is-enabled holdfast-acme.socket")
+            .status
+            .success()
+    };
+    assert_eq!(
+        Vec::from_iter(servers.iter().map(has_port_80)),
+        [true, true, false]
+    );
 }

@@ -29,11 +29,18 @@ fn look(page: &Page<'_>, name: &str) {
 
 /// Waits until the list has these open steps, each named by its page.
 fn expect_steps(page: &Page<'_>, left: &[&str]) {
-    let script = "return [...document.querySelectorAll('.steps li:not(.done) a')]
+    let script = "return [...document.querySelectorAll('.steps li a')]
         .map((link) => link.pathname.split('/').pop());";
     wait_for(&format!("the steps {left:?}"), || {
         (page.run(script) == json!(left)).then_some(())
     });
+}
+
+/// Waits until the drawing says this of our hosts' MX records.
+fn expect_hosts(page: &Page<'_>, words: &str) {
+    let script = "return [...document.querySelectorAll('.mx-ours .mx-fact:nth-of-type(2)')]
+        .map((fact) => fact.textContent.split(' ')[0]).join(', ');";
+    wait_for(words, || (page.run(script) == words).then_some(()));
 }
 
 #[test]
@@ -81,6 +88,27 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         page.go(&home);
         page.expect("This page is live");
         drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
+        page.expect("only 1 of 3 MX records");
+        expect_hosts(&page, "Missing, Missing, Listed");
+        expect_steps(
+            &page,
+            &[
+                "dns",
+                "notices",
+                "inboxes",
+                "recovery",
+                "recipients",
+                "signing",
+            ],
+        );
+        look(&page, "incomplete");
+        let all = (1..=3).map(|it| format!("example.test. MX 20 n{it}.holdfast.test.\n"));
+        zone.says(&format!("{UNPROTECTED}{}", String::from_iter(all)));
+        wait_for("all records", || {
+            drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
+            (!page.text().contains("Missing")).then_some(())
+        });
+        expect_hosts(&page, "Listed, Listed, Listed");
         expect_steps(
             &page,
             &["notices", "inboxes", "recovery", "recipients", "signing"],
@@ -100,6 +128,11 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         page.press("We do not need webmail");
         expect_steps(&page, &[]);
         page.expect("Your server is up");
+        page.expect("No outage since");
+        assert!(
+            !page.text().contains("Queued"),
+            "no counter of zero is shown"
+        );
         look(&page, "protected");
 
         primary.go_away();
@@ -128,6 +161,11 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         primary.come_up();
         page.expect("All delivered");
         assert_eq!(page.run("return heard.at(-1)"), "All delivered");
+        page.expect("Delivered afterwards");
+        let figures = "return [...document.querySelectorAll('.strip-figures dd')].map((it) => it.textContent);";
+        let figures = page.run(figures);
+        assert_eq!([&figures[0], &figures[2], &figures[3]], ["1", "2", "2"]);
+        look(&page, "after-outage");
 
         for (path, text) in [
             ("outages", "When your server was down"),

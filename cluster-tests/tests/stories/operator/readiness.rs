@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::Sandbox;
+use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Zone, pass};
 use serde_json::Value;
 
@@ -62,11 +62,21 @@ fn the_daily_check_finds_what_has_gone_bad_and_sends_no_mail() {
         sandbox.kill(follower);
         let expected = ["good not_tried", "good not_tried", "fault not_tried"];
         assert_eq!(verdicts(&sandbox, &named), expected);
-        let events = String::from_utf8(sandbox.ask("n1", &["events"]).stdout).expect("text");
-        for node in sandbox.names() {
-            let stays = events.contains(&format!("{node} gets no session"));
-            assert_eq!(stays, node == follower, "{events}");
-        }
+        let remarks = || {
+            let events = String::from_utf8(sandbox.ask("n1", &["events"]).stdout).expect("text");
+            let mut nodes = sandbox.names();
+            nodes.retain(|node| events.contains(&format!("{node} gets no session")));
+            nodes
+        };
+        assert_eq!(
+            remarks(),
+            sandbox.names(),
+            "a person's check changes nothing"
+        );
+        pass(&sandbox, "25h");
+        wait_for("the daily check", || {
+            (remarks() == [follower]).then_some(())
+        });
         assert!(primary.received().is_empty() && relay.received().is_empty());
     });
 }

@@ -85,7 +85,7 @@ const FAULTS: [Fault; 11] = [
     Fault {
         subject: "postmaster",
         culprit: "mx2",
-        cause: Cause::Setting("s/postmaster@example.org/postmaster@unprotected.example/"),
+        cause: Cause::Setting("$a smtp.postmaster = \"postmaster@unprotected.example\""),
     },
     Fault {
         subject: "quota",
@@ -108,7 +108,12 @@ const FAULTS: [Fault; 11] = [
 pub(super) fn each_is_named_until_it_is_mended(world: &mut World) {
     for fault in &FAULTS {
         fault.cause.plant(world);
-        wait_until_named(world, &[fault.subject], fault.culprit);
+        let verdict = if fault.subject == "quota" {
+            "advice"
+        } else {
+            "fault"
+        };
+        wait_until_named(world, verdict, &[fault.subject], fault.culprit);
         fault.cause.mend(world);
         wait_until_all_is_good(world);
     }
@@ -146,13 +151,13 @@ fn replaced(records: &str, record: &str) -> String {
     Vec::from_iter(others.chain([record, ""])).join("\n")
 }
 
-/// Waits until each subject has a fault. All its faults must mention `culprit`, and say what to do.
-pub(super) fn wait_until_named(world: &World, subjects: &[&str], culprit: &str) {
-    let what = format!("faults of {subjects:?} {culprit}");
-    ask_until(world, &what, 3, |findings| {
+/// Waits until each subject has a finding with this verdict. All those must mention `culprit`, and say what to do.
+pub(super) fn wait_until_named(world: &World, verdict: &str, subjects: &[&str], culprit: &str) {
+    let what = format!("{verdict} of {subjects:?} {culprit}");
+    ask_until(world, &what, |findings| {
         subjects.iter().all(|subject| {
             let lines = findings.iter().filter(|it| it["subject"] == *subject);
-            let mut faults = lines.filter(|it| it["verdict"] == "fault").peekable();
+            let mut faults = lines.filter(|it| it["verdict"] == verdict).peekable();
             faults.peek().is_some()
                 && faults
                     .all(|it| it["found"].to_string().contains(culprit) && it["fix"].is_string())
@@ -161,24 +166,29 @@ pub(super) fn wait_until_named(world: &World, subjects: &[&str], culprit: &str) 
 }
 
 pub(super) fn wait_until_all_is_good(world: &World) {
-    ask_until(world, "that all is good", 0, |findings| {
+    ask_until(world, "that all is good", |findings| {
         let is_checked = |fault: &Fault| findings.iter().any(|it| it["subject"] == fault.subject);
         FAULTS.iter().all(is_checked) && findings.iter().all(|it| it["verdict"] == "good")
     });
 }
 
 /// Asks again and again, because the nodes keep an answer of the DNS for a second, and judge a link over several.
-fn ask_until(world: &World, what: &str, exit_code: i32, is_right: impl Fn(&[Value]) -> bool) {
+fn ask_until(world: &World, what: &str, is_right: impl Fn(&[Value]) -> bool) {
     super::note(&format!("doctor should find {what}"));
     let mut said = String::new();
-    let code = wait_without_failing(|| {
+    let has_right_code = wait_without_failing(|| {
         let ran = world.any().run("holdfast doctor --cluster --json");
         said = package::said(&ran).replace("},{", "\n");
         let report: Value = serde_json::from_slice(&ran.stdout).unwrap_or_default();
         match report["findings"].as_array() {
-            Some(findings) if is_right(findings) => Ok(ran.status.code()),
+            Some(findings) if is_right(findings) => {
+                let is_ready = findings
+                    .iter()
+                    .all(|it| it["verdict"] == "good" || it["verdict"] == "advice");
+                Ok(ran.status.code() == Some(if is_ready { 0 } else { 3 }))
+            }
             _ => Err(()),
         }
     });
-    assert_eq!(code.flatten(), Some(exit_code), "{what}:\n{said}");
+    assert_eq!(has_right_code, Some(true), "{what}:\n{said}");
 }

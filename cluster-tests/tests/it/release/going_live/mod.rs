@@ -28,35 +28,43 @@ fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone(
         install_page::follow(&world.servers, DNS.ip(), |records| {
             panic!("the zone has them: {records}")
         });
-        let undone = [
-            "spare",
-            "spf",
-            "certificate",
-            "postmaster",
-            "notices",
-            "quota",
-            "backup",
-        ];
-        faults::wait_until_named(&world, &undone, "");
-        wait_for("remarks", || has_remarks(&world).then_some(()));
+        faults::wait_until_named(&world, "fault", &["spf", "postmaster", "notices"], "");
+        faults::wait_until_named(&world, "advice", &["certificate", "quota", "backup"], "");
+        assert!(!has_remarks(&world), "a person's check is not stored");
         the_receiver_refuses_mail_without_spf();
 
-        let mut page = Page(install_page::lines("going-live.md", "The cluster"));
-        change_files_and_firewalls(&world);
-        page.type_through(&world, "systemctl restart");
-        wait_for_a_spare(world.any());
+        let files = |world: &World| {
+            Vec::from_iter(
+                world
+                    .servers
+                    .iter()
+                    .map(|it| it.must(&format!("cat {}", package::FILE))),
+            )
+        };
+        let files_before = files(&world);
+        let mut page = Page(install_page::lines(
+            "going-live.md",
+            "Make the cluster ready",
+        ));
+        assert!(page.0.len() <= 6, "{:?}", page.0);
         let records = page.type_through(&world, "cluster dns");
         world.publish(&records);
+        world.servers.iter().for_each(|it| it.open_port(80));
         page.type_through(&world, "acme use");
         let ordered = "the certificate that the cluster has ordered is valid";
         let said = wait_until_it_says(world.any(), "holdfast doctor", ordered);
         assert!(!said.contains("self-signed"), "{said}");
-        page.type_through(&world, "notify test");
+        page.type_through(&world, "notify confirm");
+        wait_until_it_says(world.any(), "holdfast doctor --cluster", "\nReady: ");
+        page.type_through(&world, "doctor --cluster");
+        assert_eq!(files(&world), files_before);
+
+        open_the_portal_and_the_metrics(&world);
+        enter(world.any(), &format!("holdfast notify test {ONCALL}"));
         the_links_of_the_notice_open_at_each_node(&world);
+        let mut page = Page(install_page::lines("going-live.md", "Follow the advice"));
         page.type_through(&world, "drill schedule");
         faults::wait_until_all_is_good(&world);
-        page.type_through(&world, "doctor --cluster");
-        wait_for("no remarks", || (!has_remarks(&world)).then_some(()));
         a_bounce_arrives(&world);
         assert_eq!(world.primary.wait_for(1)[0].subject(), "test");
 
@@ -113,18 +121,22 @@ fn word_after(text: &str, label: &str) -> String {
     rest.split_whitespace().next().expect(text).to_owned()
 }
 
-fn change_files_and_firewalls(world: &World) {
+/// As the guides about customers and monitoring say.
+fn open_the_portal_and_the_metrics(world: &World) {
     let file = package::FILE;
-    for (server, region) in world.servers.iter().zip(["eu", "us", "ap"]) {
+    enter(
+        world.any(),
+        &format!("holdfast cluster settings --portal-url {PORTAL}"),
+    );
+    for server in &world.servers {
         let address = server.address();
-        server.must(&format!(
-            "printf 'region = \"{region}\"\\nsmtp.postmaster = \"postmaster@example.org\"\\nportal.url = \"{PORTAL}\"\\n' >>{file}"
-        ));
         server.must(&format!("sed -i s/127.0.0.1:9400/{address}:9400/ {file}"));
-        for port in [80, 443, 9400] {
+        server.must("systemctl enable holdfast-portal.socket && systemctl restart holdfast");
+        for port in [443, 9400] {
             server.open_port(port);
         }
     }
+    wait_for_a_spare(world.any());
 }
 
 /// Asks another node than the doctor does.
