@@ -93,13 +93,13 @@ fn outgoing_port_25_is_blocked(servers: &[Server]) {
         servers,
         "for it in iptables ip6tables; do $it -A OUTPUT -p tcp --dport 25 -j REJECT; done",
     );
-    assert_all_begin(&inbound_findings(&servers[ANY]), 3, "not tried");
+    assert_all_begin(&inbound_findings(&servers[ANY]), 3, "untested");
     on_all(servers, "iptables -F && ip6tables -F");
 }
 
 fn only_ipv4_is_open(servers: &[Server]) {
     on_all(servers, "ip6tables -A INPUT -p tcp --dport 25 -j REJECT");
-    assert_all_begin(&inbound_findings(&servers[ANY]), 3, "warning");
+    assert_all_begin(&inbound_findings(&servers[ANY]), 3, "advice");
     let status = enter(&servers[ANY], "holdfast status");
     assert!(
         status.starts_with("Healthy") && status.contains("at 2001:db8:1::1"),
