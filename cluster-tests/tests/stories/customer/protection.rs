@@ -142,6 +142,9 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
             ("not_accepting", "red"),
             "No new mail is accepted now",
         );
+        let checked = sandbox.ask("n1", &["domain", "check", DOMAIN]);
+        let checked = String::from_utf8_lossy(&checked.stdout);
+        assert!(checked.contains("this result was not stored"), "{checked}");
     });
 }
 

@@ -84,8 +84,8 @@ pub fn run(
     })
 }
 
-/// Checks the domain now, because a person has asked.
-pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) {
+/// Checks the domain now, because a person has asked. The error says why its state does not have the result.
+pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) -> Result<(), String> {
     let is_judged = || -> Result<bool, KvError> {
         let view = cluster.view();
         let Some(record) = query::domain(&view, domain)? else {
@@ -93,13 +93,17 @@ pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) {
         };
         restored::leaves_zone_alone(&view, &record, cluster.time()).map(|is_left| !is_left)
     };
-    if can_record(cluster)
-        && matches!(is_judged(), Ok(true))
-        && cluster.resolver().answers(RESOLVER_TIME_MAX).await
+    if cluster.level() < level::EVENTS
+        || !matches!(is_judged(), Ok(true))
+        || !cluster.resolver().answers(RESOLVER_TIME_MAX).await
     {
-        let checked = check(cluster, cluster.resolver(), domain.clone()).await;
-        record(cluster, vec![checked]).await;
+        return Ok(());
     }
+    if !can_record(cluster) {
+        return Err("this node has no quorum, or is behind the others".to_owned());
+    }
+    let checked = check(cluster, cluster.resolver(), domain.clone()).await;
+    record(cluster, vec![checked]).await
 }
 
 fn can_record(cluster: &Cluster) -> bool {
@@ -149,7 +153,9 @@ async fn check_due_zones(cluster: &Cluster, resolver: &Resolver, names: Names) -
             false
         };
         is_done = timeout(SEARCH_DELAY_MIN, collecting).await.unwrap_or(false);
-        record(cluster, part).await;
+        if let Err(error) = record(cluster, part).await {
+            tracing::debug!(%error, "the checks of zones were not recorded");
+        }
     }
     Duration::ZERO
 }
@@ -189,18 +195,15 @@ fn first_mx_facts(cluster: &Cluster, evidence: &Evidence) -> Result<Zone, KvErro
     })
 }
 
-async fn record(cluster: &Cluster, checks: Vec<ZoneCheck>) {
+async fn record(cluster: &Cluster, checks: Vec<ZoneCheck>) -> Result<(), String> {
     if checks.is_empty() {
-        return;
+        return Ok(());
     }
     let deadline = Instant::now() + PROPOSAL_TIME_MAX;
-    match cluster
-        .propose(Command::RecordZones { checks }, deadline)
-        .await
-    {
-        Ok(_) => drop(cluster.read_barrier().await),
-        Err(error) => tracing::debug!(%error, "the checks of zones were not recorded"),
-    }
+    let recorded = cluster.propose(Command::RecordZones { checks }, deadline);
+    recorded.await.map_err(|error| error.to_string())?;
+    cluster.read_barrier().await;
+    Ok(())
 }
 
 /// The first domains that the node `me` checks now: its own before those of other nodes.

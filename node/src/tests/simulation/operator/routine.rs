@@ -5,6 +5,7 @@ use holdfast_admin_proto::admin_server::Admin as _;
 use holdfast_admin_proto::{DeliverRequest, DomainName, DomainSetRequest, DrillRunRequest, Empty};
 use holdfast_ledger::PolicyChange;
 use holdfast_ledger::members::drill::DrillVerdict;
+use holdfast_operations::domains::check::zone::CHECK_AGAIN;
 use tonic::{Response, Status};
 
 use super::super::plan::FaultKind;
@@ -106,7 +107,14 @@ impl Operator<'_> {
                     name: name.clone(),
                     dry_run: false,
                 });
-                async move { admin.domain_check(name).await }
+                async move {
+                    let checked = admin.domain_check(name).await?;
+                    let mut findings = checked.get_ref().findings.iter();
+                    match findings.find(|it| it.fix == CHECK_AGAIN) {
+                        Some(warning) => Err(Status::unavailable(warning.what.clone())),
+                        None => Ok(checked),
+                    }
+                }
             })
             .await;
         }

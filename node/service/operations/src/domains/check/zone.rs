@@ -22,6 +22,9 @@ use crate::watch::zones;
 /// How long [`advice`] waits for the domain's present records.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// The fix for a check whose result was not stored.
+pub const CHECK_AGAIN: &str = "check again in a minute";
+
 /// The findings of all nodes, the worst first, each with the names of the nodes.
 pub struct ZoneFindings {
     pub findings: BTreeMap<Finding, Vec<String>>,
@@ -174,7 +177,7 @@ pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Zone
     Box::pin(async move {
         let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
         let mut silent = Vec::new();
-        let (all, ()) = tokio::join!(
+        let (all, stored) = tokio::join!(
             super::all_nodes::check_everywhere(cluster, domain),
             zones::check_now(cluster, domain)
         );
@@ -187,6 +190,14 @@ pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Zone
                 }
                 Err(why) => silent.push((node, why)),
             }
+        }
+        // The next periodic check may be hours away.
+        if let Err(why) = stored {
+            let what = format!(
+                "this result was not stored, so the domain's state is still the old one: {why}"
+            );
+            let nodes = vec![cluster.me().name.clone()];
+            findings.insert(Finding::warning(what, CHECK_AGAIN), nodes);
         }
         ZoneFindings { findings, silent }
     })
