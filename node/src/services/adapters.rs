@@ -14,10 +14,10 @@ use holdfast_ledger::customers::account::{Account, Scopes};
 use holdfast_ledger::customers::notice::Event;
 use holdfast_net::dns::{Resolver, ascii};
 use holdfast_operations::accounts::Authenticator;
+use holdfast_operations::maintenance::shared_settings::portal_url;
 use holdfast_operations::notices::message::NoticeMail;
 use holdfast_operations::notices::{event_type, webhook};
 use holdfast_operations::provider::brand::Branding;
-use holdfast_operations::shared_settings::portal_url;
 use holdfast_smtp::login::Login;
 use holdfast_smtp::reply::Reply;
 

@@ -168,7 +168,7 @@ impl Node {
             acme::run(cluster.clone(), dns.clone(), stop)
         });
         services.start(Stage::Cluster, "shared settings", Off, |stop| {
-            holdfast_operations::shared_settings::run(cluster.clone(), stop)
+            holdfast_operations::maintenance::shared_settings::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "readiness", Off, |stop| {
             readiness::run(cluster.clone(), stop)

@@ -1,7 +1,8 @@
 //! The settings that all nodes share.
 
 use holdfast_admin_proto as wire;
-use holdfast_operations::{Error, shared_settings};
+use holdfast_operations::Error;
+use holdfast_operations::maintenance::shared_settings;
 
 use super::Call;
 

@@ -119,7 +119,8 @@ struct Portal {
 impl Portal {
     /// The portal's base URL, for links. A node that serves the portal always has one.
     fn url(&self) -> String {
-        holdfast_operations::shared_settings::portal_url(&self.cluster).unwrap_or_default()
+        holdfast_operations::maintenance::shared_settings::portal_url(&self.cluster)
+            .unwrap_or_default()
     }
 }
 

@@ -18,8 +18,7 @@
 //! | `watch/`, `notices/` | reads the zones, surveys all states, and announces events; their targets, texts and forms |
 //! | `signing/` | DKIM keys, and the check of SPF and DMARC |
 //! | `acme/`, `drill/` | one certificate for all nodes; simulated failures |
-//! | `shared_settings.rs` | the postmaster and the portal's URL, for all nodes |
-//! | `maintenance/` | draining a node; the rehearsal of a restore |
+//! | `maintenance/` | draining a node; the settings that all nodes share; the rehearsal of a restore |
 //! | `readiness/` | tries whether the cluster is ready for customers, on request and daily |
 //!
 //! | question | file |
@@ -55,7 +54,6 @@ pub mod pickup;
 pub mod provider;
 pub mod readiness;
 pub mod self_service;
-pub mod shared_settings;
 pub mod signing;
 pub mod watch;
 pub mod whereabouts;

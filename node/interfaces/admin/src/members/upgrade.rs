@@ -86,7 +86,7 @@ mod tests {
             .unwrap_err()
             .text();
         assert!(
-            why.contains("n2 supports only level 2 only, n3 does not answer (no route)"),
+            why.contains("n2 supports only level 2, n3 does not answer (no route)"),
             "{why}"
         );
         assert!(why.contains("stays at level 2"), "{why}");

@@ -131,7 +131,7 @@ impl Global {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make this machine a node: write its configuration file, start it, and create or join a cluster
+    /// Make this machine a node: configure it, start it, and create or join a cluster
     ///
     /// It overwrites no file and no data. After a failure, run it again.
     Setup(Setup),

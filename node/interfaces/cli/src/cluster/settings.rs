@@ -40,10 +40,10 @@ pub(super) async fn run(
     };
     let shared = if request == SettingsSetRequest::default() {
         let failed = "the settings are not known";
-        client::answer(failed, client.settings_show(Empty {})).await?
+        client::answer(failed, client.shared_show(Empty {})).await?
     } else {
         let failed = "the settings were not changed";
-        client::answer(failed, client.settings_set(request)).await?
+        client::answer(failed, client.shared_set(request)).await?
     };
     let shown = |value: &Option<String>| plain(value.as_deref().unwrap_or("none"));
     let mut lines = vec![

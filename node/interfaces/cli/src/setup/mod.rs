@@ -128,7 +128,7 @@ async fn become_member(
 
 /// The node is set up, so no error fails the command.
 async fn mention_portal(node: &mut Client, output: Output) {
-    let shared = client::answer("", node.settings_show(Empty {})).await;
+    let shared = client::answer("", node.shared_show(Empty {})).await;
     if let Some(url) = shared.ok().and_then(|it| it.portal_url) {
         output.remark(&format!(
             "The cluster's portal is {}. To serve it here too, add this machine's addresses to that name, and run: {}",

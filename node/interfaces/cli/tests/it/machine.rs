@@ -236,7 +236,7 @@ fn an_operator_checks_the_cluster_from_another_machine_and_a_viewer_may_not() {
         .stdout(full.expect("a full device"))
         .output();
     says(&lost.expect("it runs"), 1, "could not be written");
-    assert_eq!(backup(), "fault");
+    assert_eq!(backup(), "advice");
     says(
         &node.run(&["snapshot", "save", &path("backup")]),
         0,

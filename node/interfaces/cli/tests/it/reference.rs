@@ -305,30 +305,30 @@ fn occasion(kind: EventKind) -> (&'static str, &'static str) {
         }
         EventKind::ServerBack => domain("The [outage](states.md#outages) is over."),
         EventKind::BacklogDelivered => domain(
-            "The server has answered all mail of the outage. The notice has the numbers, and the mailboxes that it called unknown.",
+            "The server has answered all mail of the outage. The notice has the numbers, and the mailboxes that it reported as unknown.",
         ),
         EventKind::QuotaHigh => domain("The quota is 80 % full."),
         EventKind::QuotaFull => domain("The quota is full."),
         EventKind::MailExpiring => domain("Queued mail expires soon."),
         EventKind::MailUndelivered => domain(
-            "Mail has expired, or was refused permanently. This comes at most once a day, and not for spam of unproven \
+            "Mail has expired, or was refused permanently. It is sent at most once a day, and not for spam from unauthenticated \
              senders alone.",
         ),
         EventKind::ServerRefuses => domain(
-            "The primary demands something of the nodes, or refuses most mail of authenticated senders.",
+            "The primary requires something from the nodes, such as a login, or refuses most mail from authenticated senders.",
         ),
         EventKind::DeliveryStalled => domain("The primary is up, but accepts no queued mail."),
         EventKind::Unprotected => domain(
-            "The domain's DNS has lost the nodes, or the nodes have no disk space for its mail.",
+            "The domain's MX records no longer list the nodes, or the nodes have no disk space for its mail.",
         ),
         EventKind::ServerMoved => {
             domain("The first MX was the primary, and is now another server.")
         }
         EventKind::Protected => domain("The domain is protected again."),
-        EventKind::Test | EventKind::Unspecified => domain("A person has asked for a test."),
+        EventKind::Test | EventKind::Unspecified => domain("Someone has asked for a test."),
         EventKind::Confirm => domain("A new mailbox gets its code for `notify confirm`."),
         EventKind::SourceFailed => domain("The list of recipients could not be fetched."),
-        EventKind::DeliveryPaused => domain("A person has paused delivery."),
+        EventKind::DeliveryPaused => domain("Someone has paused delivery."),
         EventKind::PauseReminder => domain("Delivery is still paused."),
         EventKind::DeliveryResumed => domain("The pause is over."),
         EventKind::AlarmRaised => cluster("A fault has begun."),

@@ -209,11 +209,6 @@ impl Transaction<'_> {
 
     /// The rejection if the domain verifies recipients, and the primary lacks this one or does not answer.
     async fn verify(&self, address: &Address, domain: &Domain) -> Option<(&'static str, Reply)> {
-        // A primary might verify the sender of our callout, which is this node's postmaster.
-        let postmaster = postmaster::configured(&self.shared.cluster.view(), self.options);
-        if postmaster.is_ok_and(|it| it.as_ref() == Some(address)) {
-            return None;
-        }
         let listing = {
             let view = self.shared.cluster.view();
             query::recipient_status(
@@ -225,8 +220,14 @@ impl Transaction<'_> {
         };
         // If the state cannot be read, the primary decides when it gets the message.
         let listing = listing.unwrap_or(RecipientStatus::Taken);
+        let is_postmaster = || {
+            let postmaster = postmaster::configured(&self.shared.cluster.view(), self.options);
+            postmaster.is_ok_and(|it| it.as_ref() == Some(address))
+        };
         let answer = match listing {
             RecipientStatus::Taken => return None,
+            // A primary might verify the sender of our callout, which is this node's postmaster.
+            _ if is_postmaster() => return None,
             RecipientStatus::Refused => Answer::Unknown,
             RecipientStatus::Unknown | RecipientStatus::TakenUnlessRefused => {
                 Box::pin(self.shared.verification.ask(address, domain, self.client)).await

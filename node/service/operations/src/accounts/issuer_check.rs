@@ -29,7 +29,7 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
             loop {
                 ticker.after(sleep(SEARCH_EVERY)).await;
                 if cluster.is_acting_leader() {
-                    let portal_url = crate::shared_settings::portal_url(&cluster);
+                    let portal_url = crate::maintenance::shared_settings::portal_url(&cluster);
                     check_those_due(&cluster, portal_url.as_deref().unwrap_or(NO_PORTAL)).await;
                 }
             }

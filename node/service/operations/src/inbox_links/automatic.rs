@@ -123,7 +123,7 @@ async fn take_step(cluster: &Cluster, domain: &Domain) -> Result<Option<usize>, 
         return Ok(None);
     };
     let person = Person::service(SERVICE, cluster);
-    let portal_url = crate::shared_settings::portal_url(cluster);
+    let portal_url = crate::maintenance::shared_settings::portal_url(cluster);
     let mailer = Mailer {
         cluster,
         portal_url: portal_url.as_deref().unwrap_or(&step.portal_url),

@@ -1,7 +1,8 @@
-//! Work on the cluster itself: draining a node, and the rehearsal of a restore.
+//! Work on the cluster itself: draining a node, the settings that all nodes share, and the rehearsal of a restore.
 
 pub mod drain;
 pub(crate) mod rehearsal;
+pub mod shared_settings;
 
 use holdfast_context::Cluster;
 use holdfast_mail::NodeId;

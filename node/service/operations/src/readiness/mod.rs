@@ -44,7 +44,7 @@ pub fn answer_others(cluster: &Cluster, this: ThisNode) {
     port_25::answer_others(cluster);
 }
 
-/// Runs all checks. It stores nothing, so a check that a person runs makes no notice. `server` is where the outgoing port 25 is tried, instead of at
+/// Runs all checks. It stores no finding, so a check that a person runs makes no notice. `server` is where the outgoing port 25 is tried, instead of at
 /// customers' primaries.
 pub fn check<'a>(
     cluster: &'a Cluster,
@@ -102,6 +102,11 @@ pub fn check<'a>(
         );
         let mut findings = <[Vec<Finding>; 8]>::from(found).concat();
         findings.sort_by_key(|it| it.subject);
+        if obstacle.is_none()
+            && let Err(error) = remarks::begin_in_playground(cluster).await
+        {
+            tracing::warn!(%error, "the daily readiness checks of this sandbox may not begin");
+        }
         Ok(findings)
     })
 }

@@ -26,10 +26,7 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
 pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let checking = async {
-            if setup::is_playground(&cluster) {
-                return;
-            }
-            let first = cluster.time().plus(CHECK_EVERY);
+            let first = (!setup::is_playground(&cluster)).then(|| cluster.time().plus(CHECK_EVERY));
             let mut not_before = Timestamp(0);
             let mut ticker = Ticker::for_task("readiness");
             loop {
@@ -55,13 +52,13 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
     })
 }
 
-fn is_due(cluster: &Cluster, first: Timestamp) -> Result<bool, KvError> {
+fn is_due(cluster: &Cluster, first: Option<Timestamp>) -> Result<bool, KvError> {
     if !cluster.is_acting_leader() || !cluster.is_current() || cluster.level() < level::READINESS {
         return Ok(false);
     }
     let last = readiness::stored(&cluster.view())?.checked_at;
-    let due = last.map_or(first, |at| at.plus(CHECK_EVERY));
-    Ok(due <= cluster.time() && cluster.drill_under_way()?.is_none())
+    let due = last.map(|at| at.plus(CHECK_EVERY)).or(first);
+    Ok(due.is_some_and(|at| at <= cluster.time()) && cluster.drill_under_way()?.is_none())
 }
 
 async fn check_and_store(cluster: &Cluster) -> Result<(), Error> {
@@ -71,7 +68,19 @@ async fn check_and_store(cluster: &Cluster) -> Result<(), Error> {
         return Ok(());
     }
     let old = readiness::stored(&cluster.view())?.remarks;
-    let remarks = updated(old, &findings, cluster.time());
+    store(cluster, updated(old, &findings, cluster.time())).await
+}
+
+/// In a playground, the daily checks begin only a day after a person has run one.
+pub(super) async fn begin_in_playground(cluster: &Cluster) -> Result<(), Error> {
+    let has_begun = readiness::stored(&cluster.view())?.checked_at.is_some();
+    if has_begun || !setup::is_playground(cluster) || cluster.level() < level::READINESS {
+        return Ok(());
+    }
+    store(cluster, Vec::new()).await
+}
+
+async fn store(cluster: &Cluster, remarks: Vec<Remark>) -> Result<(), Error> {
     let until = Instant::now() + PROPOSAL_TIME_MAX;
     audit::commit(cluster, Command::RecordReadiness { remarks }, until).await?;
     Ok(())

@@ -15,7 +15,7 @@ use holdfast_smtp::PORT;
 
 pub use holdfast_cluster_proto::Setup;
 
-use crate::shared_settings;
+use crate::maintenance::shared_settings;
 
 pub(super) const BRING_BACK: &str = "see `holdfast status`, and start or upgrade the node";
 

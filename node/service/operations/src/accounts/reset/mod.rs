@@ -76,7 +76,7 @@ impl Resets {
     }
 
     fn portal_url(&self) -> String {
-        crate::shared_settings::portal_url(&self.cluster).unwrap_or_default()
+        crate::maintenance::shared_settings::portal_url(&self.cluster).unwrap_or_default()
     }
 
     /// Mails a code to a new address. The caller has checked the password and the second factor.

@@ -101,7 +101,7 @@ fn a_new_domain_is_told_of_in_words() {
     let (small, large) = (in_bytes(5_000_000), in_bytes(5_020_000));
     assert!(arrival(&nearly(&small)).contains("gets 452 now"));
     let room = quota(&nearly(&large)).unwrap();
-    assert!(room.ends_with("more than 20035 bytes does not fit now."));
+    assert!(room.ends_with("more than 20 kB does not fit now."));
     let in_portal = Facts {
         units: Units::InWords,
         ..nearly(&large)
