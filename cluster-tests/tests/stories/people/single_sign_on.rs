@@ -312,7 +312,10 @@ impl Stage {
     fn false_tokens_open_nothing(&self, page: &Page<'_>) {
         for (quirk, why) in [
             (Quirk::OtherAudience, "the token is for another client"),
-            (Quirk::OtherIssuer, "the token is from another identity provider"),
+            (
+                Quirk::OtherIssuer,
+                "the token is from another identity provider",
+            ),
             (Quirk::Unsigned, "the token has no valid signature"),
             (Quirk::Expired, "the token has expired"),
         ] {

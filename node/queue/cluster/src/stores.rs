@@ -79,7 +79,7 @@ pub(crate) fn open_stores(
     if bodies.has_damaged_table() {
         tracing::error!(
             "a table file in {} is damaged. This node works, but deleted mail keeps its disk space. Let a new node \
-             join, and type: holdfast node replace {} --with NEW",
+             join, and run: holdfast node replace {} --with NEW",
             dir.display(),
             options.member.name
         );

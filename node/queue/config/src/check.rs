@@ -118,7 +118,8 @@ impl Config {
         if let Some(url) = &console.url
             && !url.parse().is_ok_and(|url| is_https_root(&url))
         {
-            let why = "must be a URL without a path, such as https://console.example.net:8444";
+            let why =
+                "must be an https URL without a path, such as https://console.example.net:8444";
             return Err(Invalid::new("console.url", why));
         }
         if let Some(url) = &console.issuer
@@ -321,7 +322,7 @@ pub fn parse_portal_url(text: &str) -> Result<String, String> {
     if text.parse().is_ok_and(|url| is_https_root(&url)) {
         return Ok(text.trim_end_matches('/').to_owned());
     }
-    Err("must be a URL without a path, such as https://portal.example.net".to_owned())
+    Err("must be an https URL without a path, such as https://portal.example.net".to_owned())
 }
 
 fn is_https_root(url: &Uri) -> bool {

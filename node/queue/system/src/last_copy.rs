@@ -4,5 +4,5 @@
 pub const REPLACE: &str = "Stop here and keep this disk: it may hold the last copy of some mail. Look at the other \
                            nodes first: `holdfast status` there or, where they are stopped, `holdfast cluster \
                            recover inspect`. Once they are healthy, move this node's data directory away, join with a \
-                           new token under another name (holdfast cluster join), and at another node type: holdfast \
+                           new token under another name (holdfast cluster join), and at another node run: holdfast \
                            node replace OLD --with NEW";

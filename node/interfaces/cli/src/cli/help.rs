@@ -164,7 +164,7 @@ fn with_habit(mut error: clap::Error) -> clap::Error {
         .find(|(words, _)| words.split(' ').any(|it| it == typed));
     if let Some((_, right)) = habit {
         error.remove(ContextKind::SuggestedSubcommand);
-        let tip = ContextValue::StyledStrs(vec![format!("type: {right}").into()]);
+        let tip = ContextValue::StyledStrs(vec![format!("run: {right}").into()]);
         error.insert(ContextKind::Suggested, tip);
     }
     error

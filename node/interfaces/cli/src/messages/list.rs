@@ -25,7 +25,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug, Default)]
 pub(crate) struct ListMail {
-    /// A name without its option, which is answered with the line to type
+    /// A name without its option, which is answered with the line to run
     #[arg(value_name = "NAME", hide = true)]
     names: Vec<String>,
     #[command(flatten)]
