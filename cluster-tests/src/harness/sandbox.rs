@@ -171,15 +171,15 @@ impl Sandbox {
             memories: BTreeMap::new(),
         };
         for number in 1..=count {
-            sandbox.add_machine(number, network, size.disk_bytes);
+            sandbox.add_machine(number, network, size);
         }
         sandbox.wait_until_healthy();
         sandbox
     }
 
     /// Adds a machine with an empty disk. Its node joins the cluster, or founds it.
-    pub fn add_machine(&mut self, number: u8, network: &Network, disk_bytes: u64) {
-        let name = self.start_machine(number, network, disk_bytes);
+    pub fn add_machine(&mut self, number: u8, network: &Network, size: Size) {
+        let name = self.start_machine(number, network, size);
         if self.nodes.len() > 1 {
             self.enter(&name);
             return;
@@ -210,27 +210,22 @@ impl Sandbox {
     }
 
     /// Adds a machine with an empty disk. Its node joins and leaves while the test continues.
-    pub(super) fn add_newcomer(
-        &mut self,
-        number: u8,
-        network: &Network,
-        disk_bytes: u64,
-    ) -> Newcomer {
+    pub(super) fn add_newcomer(&mut self, number: u8, network: &Network, size: Size) -> Newcomer {
         let members = self.nodes.clone();
-        let name = self.start_machine(number, network, disk_bytes);
+        let name = self.start_machine(number, network, size);
         Newcomer::start(self.node(&name).clone(), members)
     }
 
     /// Starts a node that belongs to no cluster yet on a new machine. Returns its name.
-    fn start_machine(&mut self, number: u8, network: &Network, disk_bytes: u64) -> String {
+    fn start_machine(&mut self, number: u8, network: &Network, size: Size) -> String {
         let folder = self.folder().expect("the sandbox's folder").to_owned();
         let settings = network.settings();
         let relay_via = self.relay_via.expect("a sandbox of machines");
-        let node = machine::new(&folder, number, &settings, disk_bytes, relay_via);
+        let node = machine::new(&folder, number, &settings, size, relay_via);
         let name = node.name.clone();
         self.nodes.push(node);
         if self.memory_bytes.is_some() {
-            memory::take_before(self.machine(&name).disk.image(), disk_bytes)
+            memory::take_before(self.machine(&name).disk.image(), size.disk_bytes)
                 .expect("memory for a disk");
         }
         self.restart_as(&name, &self.first_binary.clone(), &[]);

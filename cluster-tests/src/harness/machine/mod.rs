@@ -36,6 +36,8 @@ const REGIONS: [&str; 3] = ["eu", "us", "ap"];
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     pub disk_bytes: u64,
+    /// The node's `limits.disk_free_min_bytes`.
+    pub disk_free_min_bytes: u64,
     /// `None`: no limit.
     pub memory_bytes: Option<u64>,
 }
@@ -44,6 +46,7 @@ impl Size {
     /// A large enough disk, and no limit on memory.
     pub const ORDINARY: Self = Self {
         disk_bytes: DISK_BYTES,
+        disk_free_min_bytes: DISK_FREE_MIN_BYTES,
         memory_bytes: None,
     };
 }
@@ -79,12 +82,12 @@ pub(crate) fn prepare(folder: &Path) {
     );
 }
 
-/// A machine with an empty disk of `disk_bytes`, configured for a node called `nN`.
+/// A machine with an empty disk, configured for a node called `nN`.
 pub(crate) fn new(
     folder: &Path,
     number: u8,
     settings: &str,
-    disk_bytes: u64,
+    size: Size,
     relay_via: SocketAddr,
 ) -> Node {
     let name = format!("n{number}");
@@ -92,7 +95,7 @@ pub(crate) fn new(
     let disk = Disk::new(
         disks.join(format!("{name}.image")),
         disks.join(&name),
-        disk_bytes,
+        size.disk_bytes,
     );
     let node = Node {
         pid: 0,
@@ -118,7 +121,7 @@ pub(crate) fn new(
     };
     fs::write(
         &node.config,
-        configuration(&node, number, settings, relay_via),
+        configuration(&node, number, settings, size, relay_via),
     )
     .expect("a configuration");
     node
@@ -169,7 +172,13 @@ pub(super) fn clock_file(config: &Path) -> PathBuf {
     config.with_extension("clock")
 }
 
-fn configuration(node: &Node, number: u8, settings: &str, relay_via: SocketAddr) -> String {
+fn configuration(
+    node: &Node,
+    number: u8,
+    settings: &str,
+    size: Size,
+    relay_via: SocketAddr,
+) -> String {
     format!(
         r#"data_dir = "{data}"
 name = "{name}"
@@ -190,7 +199,7 @@ relay_via = "{relay_via}"
 [metrics]
 listen = "0.0.0.0:{METRICS_PORT}"
 [limits]
-disk_free_min_bytes = {DISK_FREE_MIN_BYTES}
+disk_free_min_bytes = {free_min}
 "#,
         data = node.data_dir.display(),
         name = node.name,
@@ -199,5 +208,6 @@ disk_free_min_bytes = {DISK_FREE_MIN_BYTES}
         smtp = node.smtp,
         flood = flood_address(number),
         cluster = node.cluster,
+        free_min = size.disk_free_min_bytes,
     )
 }

@@ -185,8 +185,7 @@ impl Run {
     pub fn add_next_machine(&mut self) -> String {
         let network = self.network.as_mut().expect("machines of their own");
         let number = network.add_machine();
-        self.sandbox
-            .add_machine(number, network, self.size.disk_bytes);
+        self.sandbox.add_machine(number, network, self.size);
         format!("n{number}")
     }
 
@@ -211,9 +210,7 @@ impl Run {
     pub fn add_newcomer(&mut self) -> Newcomer {
         let network = self.network.as_mut().expect("machines of their own");
         let number = network.add_machine();
-        let newcomer = self
-            .sandbox
-            .add_newcomer(number, network, self.size.disk_bytes);
+        let newcomer = self.sandbox.add_newcomer(number, network, self.size);
         self.began(Fault::Membership, std::slice::from_ref(&newcomer.name));
         newcomer
     }

@@ -44,6 +44,7 @@ fn a_flood_at_one_node_takes_little_from_anybody_else() {
             Size {
                 disk_bytes: 4 * DISK_BYTES,
                 memory_bytes: Some(MEMORY_BYTES_MAX),
+                ..Size::ORDINARY
             },
         );
         run.disguise_floods();

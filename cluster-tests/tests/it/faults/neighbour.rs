@@ -11,11 +11,14 @@ use holdfast_cluster_tests::harness::{
 use holdfast_cluster_tests::office::{Company, Desk, NOISY, Neighbour, Office, PASSING, SetOnDrop};
 
 const SIZE: Size = Size {
-    disk_bytes: 1_800 << 20,
+    disk_bytes: 2_200 << 20,
+    // The least that the manual allows. Half of it is kept for the other customers. One flush of the body store takes
+    // over 32 MiB for a moment, which is all of that half with the usual value of the tests.
+    disk_free_min_bytes: 256 << 20,
     memory_bytes: Some(700_000_000),
 };
 /// The free space of each disk while the neighbour fills it.
-const ROOM_BYTES: u64 = 210 << 20;
+const ROOM_BYTES: u64 = 530 << 20;
 /// The rest of a machine's memory is for the decoders.
 const NODE_BYTES_MAX: u64 = 600_000_000;
 const MESSAGE_BYTES: usize = 2_000_000;
