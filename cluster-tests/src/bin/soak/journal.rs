@@ -53,7 +53,7 @@ pub(crate) struct Failure<'a> {
     /// The first run that failed, and all repetitions.
     pub(crate) runs: Vec<&'a Run>,
     /// The last run has passed, on a commit on which none has failed.
-    pub(crate) is_mended: bool,
+    pub(crate) is_fixed: bool,
 }
 
 impl Part {
@@ -134,15 +134,15 @@ impl Journal {
         let commit = |run: &Run| self.parts[run.part].commit();
         let failures = all.into_iter().map(|runs| {
             let last = commit(runs[runs.len() - 1]);
-            let is_mended = runs.iter().all(|run| run.passed || commit(run) != last);
-            Failure { runs, is_mended }
+            let is_fixed = runs.iter().all(|run| run.passed || commit(run) != last);
+            Failure { runs, is_fixed }
         });
         failures.collect()
     }
 
-    /// The trials that have failed and are not mended.
+    /// The trials that have failed and are not fixed.
     pub(crate) fn to_repeat(&self) -> Vec<Trial> {
-        let open = self.failures().into_iter().filter(|it| !it.is_mended);
+        let open = self.failures().into_iter().filter(|it| !it.is_fixed);
         open.map(|failure| failure.runs[0].trial.clone()).collect()
     }
 }

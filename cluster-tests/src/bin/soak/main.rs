@@ -94,7 +94,7 @@ impl Soak {
         })
     }
 
-    /// Returns whether all failures of all parts are mended.
+    /// Returns whether all failures of all parts are fixed.
     fn run(mut self) -> io::Result<bool> {
         self.record(Line::Part(self.part.clone()))?;
         let (alone, together) = (self.journal.to_repeat().into_iter()).partition(|it| it.is_alone);

@@ -20,7 +20,7 @@ pub(crate) fn report(journal: &Journal, jobs: &[Job], ignored: &str) -> String {
     let mutants = jobs.iter().filter(|job| job.is_mutant());
     let figures = &all.figures;
     let mut text = format!(
-        "# Soak of {:.2} h\n\n{} runs, {} failed. Failures that are not mended: {}. Jobs that are still open: {} of {}.\n\n\
+        "# Soak of {:.2} h\n\n{} runs, {} failed. Failures that are not fixed: {}. Jobs that are still open: {} of {}.\n\n\
          {} messages acknowledged, {} deliveries, {} recipients got a copy twice (each with a cause), {} comparisons of \
          replicas at the same entry. {} simulated clusters, {:.1} hours in all; {} inputs of fuzz targets. {} of {} \
          mutants killed.\n",
@@ -126,10 +126,10 @@ fn failures(journal: &Journal) -> String {
     let mut list = String::new();
     for failure in journal.failures() {
         let trial = &failure.runs[0].trial;
-        let state = if failure.is_mended {
-            "Mended"
+        let state = if failure.is_fixed {
+            "Fixed"
         } else {
-            "**Not mended**"
+            "**Not fixed**"
         };
         list += &format!("- {state}: {}", label(&trial.job));
         if !trial.job.is_mutant() {
@@ -198,7 +198,7 @@ mod tests {
     use crate::journal::tests::test;
 
     #[test]
-    fn the_parts_are_added_up_and_a_mended_failure_stays_listed() {
+    fn the_parts_are_added_up_and_a_fixed_failure_stays_listed() {
         let mutant = |name: &str| Job::Mutant(name.to_owned());
         let jobs = [test("storm::a"), test("b"), mutant("one"), mutant("two")];
         let mut journal = Journal::default();
@@ -213,14 +213,14 @@ mod tests {
         let report = report(&journal, &jobs, "c needs btrfs\n");
         for expected in [
             "# Soak of 0.25 h\n",
-            "5 runs, 2 failed. Failures that are not mended: 1. Jobs that are still open: 1 of 4.",
+            "5 runs, 2 failed. Failures that are not fixed: 1. Jobs that are still open: 1 of 4.",
             "\n50 messages acknowledged",
             "1 of 2 mutants killed",
             "| 1 | aaa | test | 1 |  | 0.10 | 2 | 2 | 1 | 20 |\n",
             "| 2 | bbb with changes | test | 1 |  | 0.15 | 3 | 3 | 1 | 30 |\n",
-            "- Mended: storm::a, `HOLDFAST_TEST_SEED=7 HOLDFAST_TEST_SECONDS=30 HOLDFAST_TEST_ALONE=yes`\n  \
+            "- Fixed: storm::a, `HOLDFAST_TEST_SEED=7 HOLDFAST_TEST_SECONDS=30 HOLDFAST_TEST_ALONE=yes`\n  \
              - failed on aaa: `storm.a.7.part-1.log`\n  - passed on bbb with changes\n",
-            "- **Not mended**: b, `HOLDFAST_TEST_SEED=9 ",
+            "- **Not fixed**: b, `HOLDFAST_TEST_SEED=9 ",
             "| storm::a | 2 | 2 | 1 | 20 | 180 |\n",
             "## Still open\n\n- mutant two\n",
             "- c: needs btrfs\n",

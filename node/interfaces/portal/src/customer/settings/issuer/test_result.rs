@@ -63,7 +63,7 @@ pub(super) fn failed(
     domain: &Domain,
     failure: &Failure,
 ) -> Result<Response, Problem> {
-    // The reader is the one who can mend the set-up, so its cause comes first.
+    // The reader is the one who can fix the set-up, so its cause comes first.
     let (text, detail) = if matches!(failure, Failure::Setup(_)) {
         let cause = failure.detail();
         let text = format!("Check the set-up: {}.", cause.trim_end_matches('.'));
