@@ -121,6 +121,10 @@ impl World {
                 eprintln!("{}", answer.text);
             }
             ["publish", ref record @ ..] => self.publish(&record.join(" ")),
+            ["copy", file, "from", from, "to", to] => {
+                let encoded = self.must(&format!("{from}# base64 --wrap=0 {file}"));
+                self.must(&format!("{to}# echo {encoded} | base64 --decode >{file}"));
+            }
             ["until", ..] => {
                 let rest = direction.trim_start_matches("until \"");
                 let (words, command) = rest.split_once("\" ").expect(direction);
