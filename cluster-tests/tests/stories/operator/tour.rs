@@ -56,6 +56,7 @@ fn a_newcomer_reads_and_answers_mail_in_an_outage_and_sees_it_arrive() {
         let laptop = browser.open(LAPTOP, true);
         laptop.go(link("portal"));
         laptop.expect("Your server is down");
+        laptop.expect("Where senders deliver your mail");
         laptop.picture("tour-portal");
         laptop.follow("Inboxes");
         laptop.expect("Ben Okafor");
@@ -93,6 +94,8 @@ fn a_newcomer_reads_and_answers_mail_in_an_outage_and_sees_it_arrive() {
             assert_eq!(tour.next("dev.arrival")["at"], "primary");
         }
         laptop.expect("All delivered");
+        laptop.expect("Outages of your server");
+        laptop.whole_picture("tour-protected");
 
         // The links outlast a restart, and no message comes again.
         drop(tour);

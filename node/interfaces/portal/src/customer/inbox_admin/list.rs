@@ -120,7 +120,7 @@ pub(super) fn result(done: &str, mailed: u64) -> String {
         "follow" => "Users are being synced from your directory. Reload this page in a moment.",
         "unfollow" => "Your directory no longer changes this list.",
         "unbind" => "The sign-in is forgotten, and its sessions have ended.",
-        "kept" => "The private addresses are kept, and get links again.",
+        "kept" => "The private addresses are kept, and get sign-in links again.",
         "aliases" => "Saved.",
         _ => "",
     };

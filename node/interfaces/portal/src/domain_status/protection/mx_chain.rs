@@ -150,7 +150,7 @@ fn own_server(
             Some(reach) if reach.how == Unreached::Stalled => {
                 Lacking.says("Answers, but accepts no mail")
             }
-            Some(reach) => Lacking.says(format!("Not reached for {}", minutes(reach.since, now))),
+            Some(reach) => Lacking.says(format!("Down for {}", minutes(reach.since, now))),
         });
     } else {
         facts.push(Unknown.says("Fetches its mail from us"));
