@@ -137,6 +137,8 @@ fn open_the_portal_and_the_metrics(world: &World) {
         }
     }
     wait_for_a_spare(world.any());
+    let order = format!("holdfast cluster acme use {}", filled_in(world, "--agree"));
+    enter(world.any(), &order);
 }
 
 /// Asks another node than the doctor does.

@@ -1,5 +1,5 @@
-//! The portal's name is in each node's file. The leader collects it from all nodes and enters it in the ledger, so that
-//! the certificate does not change with the leader.
+//! A node's file can give the portal another name. The leader collects the names from all nodes and enters them in the
+//! ledger, so that the certificate does not change with the leader.
 
 use std::collections::BTreeSet;
 
