@@ -109,6 +109,12 @@ fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
             );
             assert_eq!(status["held_messages"], 0, "{status}");
         }
+        let usage = sandbox.ask("n2", &["usage"]).stdout;
+        let usage = String::from_utf8_lossy(&usage);
+        assert!(
+            usage.contains(DOMAIN) && !usage.contains("drill"),
+            "{usage}"
+        );
         let domains = sandbox.ask("n2", &["domain", "list"]).stdout;
         assert!(!String::from_utf8_lossy(&domains).contains("drill.invalid"));
         let reported = sandbox.ask("n3", &["audit"]).stdout;

@@ -37,7 +37,8 @@ fn on_all(servers: &[Server], line: &str) {
 /// The doctor's lines about incoming port 25.
 fn inbound_findings(server: &Server) -> Vec<String> {
     let said = package::said(&server.run("holdfast doctor --cluster"));
-    let lines = said.lines().filter(|line| line.contains(" inbound"));
+    let findings = said.lines().filter(|line| !line.starts_with("Not ready"));
+    let lines = findings.filter(|line| line.contains(" inbound"));
     lines.map(str::to_owned).collect()
 }
 
