@@ -20,8 +20,9 @@ jobs:
     timeout-minutes: 45
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup component add clippy rustfmt
+      - run: apt-get update --quiet=2 && apt-get install --yes --quiet=2 --no-install-recommends shellcheck
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ hashFiles('Cargo.toml', 'ops/set-up', 'ops/dev/rocksdb', 'ops/dev/crc32c.cc') }}
@@ -34,17 +35,18 @@ jobs:
     timeout-minutes: 90
     container:
       image: rust:1.95-bookworm
-      # The tests make their own namespaces and loop disks.
-      options: --privileged
+      # The tests make their own namespaces, loop disks and control groups. Without the host's /dev, the container
+      # would not see the loop devices that the kernel adds.
+      options: --privileged --volume /dev:/dev --cgroupns host
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ hashFiles('Cargo.toml', 'ops/set-up', 'ops/dev/rocksdb', 'ops/dev/crc32c.cc') }}
           cache-directories: ${{ env.XDG_CACHE_HOME }}/holdfast
           cache-on-failure: true
-      - run: ops/test all --no-lints
-      - uses: actions/upload-artifact@v4
+      - run: ops/test all --no-lints --ci
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: test-results
