@@ -140,7 +140,7 @@ fn the_notices_have_the_crates_and_the_libraries_inside_them() {
 #[test]
 fn the_workflows_name_the_rust_version_of_the_sources() {
     let image = concat!("image: rust:", env!("CARGO_PKG_RUST_VERSION"), "-");
-    for name in ["test", "release"] {
+    for name in ["test", "nightly", "release"] {
         let workflow = read(&format!(".github/workflows/{name}.yml"));
         assert!(workflow.contains(image), "{name} lacks {image}");
     }
