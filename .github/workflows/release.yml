@@ -12,36 +12,50 @@ jobs:
     uses: ./.github/workflows/test.yml
 
   build:
-    runs-on: ubuntu-latest
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     # A program that is built on Debian 12 runs on later versions too.
     container:
       image: rust:1.95-bookworm
-      options: --privileged
+      # As in test.yml.
+      options: --privileged --volume /dev:/dev --cgroupns host
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: ops/release/check-tag "$GITHUB_REF_NAME"
       - run: ops/release/gather /tmp/release
         env:
           DEBEMAIL: ${{ vars.DEBEMAIL }}
       - run: ops/release/try /tmp/release/*.deb bookworm
       - run: ops/release/try /tmp/release/*.deb trixie
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
-          name: release
+          name: release-${{ matrix.architecture }}
           path: /tmp/release
 
   publish:
     needs: [test, build]
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     permissions:
       contents: write
+      packages: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
         with:
-          name: release
+          pattern: release-*
+          merge-multiple: true
           path: release
-      - run: ops/release/publish "$GITHUB_REF_NAME" release
+      - name: Push the image, and make the draft
+        shell: bash
         env:
           GH_TOKEN: ${{ github.token }}
+        run: |
+          buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
+          ops/release/push release "$image"
+          ops/release/publish "$GITHUB_REF_NAME" release "$image"
