@@ -44,7 +44,7 @@ fn sign_in(page: &Page<'_>, at: &str) {
     page.fill("input[name=name]", NAME);
     page.fill("input[name=password]", PASSWORD);
     page.click("form.card button");
-    page.expect("What happens to mail now");
+    page.expect("Current settings");
 }
 
 /// The number of messages that are queued for the customer.

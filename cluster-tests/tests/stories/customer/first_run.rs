@@ -140,7 +140,7 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
             |subject| assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, subject).code, 250);
         write("one");
         page.expect("Your server is down");
-        page.expect("Give people their inboxes");
+        page.expect("Send webmail links");
         let text = page.text();
         for word in ["Finish setting up", "os error", "bytes", "ETRN", "primary"] {
             assert!(!text.contains(word), "{word}: {text}");

@@ -77,7 +77,7 @@ fn open(company: &Company, page: &Page<'_>, account: &str, path: &str) {
     page.fill("input[name=name]", account);
     page.fill("input[name=password]", PASSWORD);
     page.click("form.card button");
-    page.expect("What happens to mail now");
+    page.expect("Current settings");
     page.go(&format!("{at}{path}"));
 }
 

@@ -102,7 +102,7 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
 
         sign_in(&admin, &portal(&sandbox, "n1"));
         admin.expect("Your server is down");
-        admin.follow("Give people their inboxes");
+        admin.follow("Send webmail links");
         admin.expect("Inboxes are off");
         look(&admin, "inbox-1-off");
         admin.press("Turn on inboxes");

@@ -27,7 +27,7 @@ const EVE: &str = "eve@other.test";
 const WITH_COMPANY: &str = "Sign in with your company account";
 const FOREIGN: &str = "This sign-in did not begin in this browser";
 const NOT_LINKED: &str = "No account is linked to this sign-in";
-const OVERVIEW: &str = "What happens to mail now";
+const OVERVIEW: &str = "Current settings";
 
 struct Stage {
     sandbox: Sandbox,

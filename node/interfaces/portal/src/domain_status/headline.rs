@@ -290,21 +290,20 @@ fn main_point(domain: &Domain, status: &DomainStatus) -> MainPoint {
         let headline = format!("{} expired without a bounce", count(missed, "message"));
         return point(State::Missed, headline, vec![new_mail_text(status)]);
     }
-    let headline = if status.is_all_delivered() {
+    let shortfall = status.state.mx.shortfall();
+    let headline = if shortfall.is_some() && status.state.problems.is_empty() {
+        "Protected, but MX records are missing"
+    } else if status.is_all_delivered() {
         "All delivered"
     } else {
         "No mail is queued"
     };
-    let protected = status
-        .state
-        .problems
-        .is_empty()
-        .then(|| match status.state.mx.shortfall() {
-            Some(shortfall) => {
-                format!("{PROTECTED}, but its DNS has only {shortfall} for our hosts.")
-            }
-            None => format!("{PROTECTED}."),
-        });
+    let protected = status.state.problems.is_empty().then(|| match shortfall {
+        Some(shortfall) => {
+            format!("{PROTECTED}, but its DNS has only {shortfall} for our hosts.")
+        }
+        None => format!("{PROTECTED}."),
+    });
     point(
         State::Idle,
         headline.to_owned(),
@@ -452,7 +451,7 @@ fn queued_text(domain: &Domain, status: &DomainStatus) -> String {
 /// When the primary is tried again, and what follows.
 fn next_try(status: &DomainStatus) -> String {
     if status.is_in_outage() {
-        return "All mail is delivered as soon as your server is back.".to_owned();
+        return "All mail will be delivered as soon as your server is back.".to_owned();
     }
     let server = if status.by_mx {
         "The mail servers that your MX records list before ours are"

@@ -47,7 +47,7 @@ struct Page {
     frame: Frame,
     summary: Summary,
     cards: OverviewCards,
-    /// What happens to mail now.
+    /// Current settings.
     rules: Vec<Sentence>,
     notice: String,
     is_failure: bool,

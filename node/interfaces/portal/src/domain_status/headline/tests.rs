@@ -172,7 +172,7 @@ fn the_headline_says_what_matters_most() {
             State::Queued,
             Tone::Waiting,
             "Your server is down",
-            "down for 2 hours 14 minutes. 3,000 messages are queued, safe on 3 servers in 3 regions. All mail is delivered \
+            "down for 2 hours 14 minutes. 3,000 messages are queued, safe on 3 servers in 3 regions. All mail will be delivered \
              as soon as your server is back.",
         ),
         (

@@ -6,14 +6,14 @@ use askama::Template;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, KvRead, Policy};
+use holdfast_ledger::{KvError, KvRead, Policy, Primary};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span_in_words;
 use holdfast_mail::{Timestamp, Unreached};
+use holdfast_operations::domains::moved;
 use holdfast_operations::domains::mx_coverage::{MxCoverage, is_host_of};
 use holdfast_operations::domains::state::Audience;
-use holdfast_operations::domains::{explain, moved};
 use holdfast_transport::primary::health;
 
 const IN_DNS: &str = "Listed in the DNS";
@@ -34,7 +34,8 @@ struct Tier {
 
 struct MxHostTile {
     name: String,
-    region: Option<String>,
+    /// Its region, or an unusual port.
+    detail: Option<String>,
     facts: Vec<HostFact>,
 }
 
@@ -125,14 +126,13 @@ fn own_server(
 ) -> Result<MxHostTile, KvError> {
     use FactMark::{Fine, Lacking, Unknown};
     let by_mx = query::route(view, &record.name)?.by_mx;
+    let Primary { host, port } = &record.primary;
     let name = match health::leaves(policy) {
         Leaves::SignedIn => "The machine that signs in".to_owned(),
         _ if by_mx => format!("The first MX of {}", record.name.to_unicode()),
-        _ => {
-            let primary = explain::primary_text(&record.primary);
-            to_unicode(primary.strip_suffix(":25").unwrap_or(&primary)).into_owned()
-        }
+        _ => to_unicode(host).into_owned(),
     };
+    let has_port = health::leaves(policy) == Leaves::Delivered && *port != 25;
     let mut facts = Vec::new();
     if health::leaves(policy) == Leaves::Delivered {
         let is_read = query::zone(view, &record.name)?.is_some_and(|it| it.zone.is_some());
@@ -141,7 +141,7 @@ fn own_server(
                 Some(zone) if zone.moved_to.is_empty() => Fine.says(IN_DNS),
                 Some(_) => Lacking.says("No longer the first MX"),
                 // That is normal behind a filtering service.
-                None => Unknown.says("Not seen as the first MX"),
+                None => Unknown.says("Not the first MX in the DNS"),
             });
         }
         facts.push(match query::reach(view, &record.name)? {
@@ -157,7 +157,7 @@ fn own_server(
     }
     Ok(MxHostTile {
         name,
-        region: None,
+        detail: has_port.then(|| format!("Port {port}")),
         facts,
     })
 }
@@ -193,13 +193,13 @@ fn our_hosts(
                 Lacking.says("Not accepting mail now")
             }
             Some(at) => Fine.says(reached(*at, now)),
-            None => Unknown.says("Not reached from outside yet"),
+            None => Unknown.says("No check from outside yet"),
         };
         MxHostTile {
             name: to_unicode(host).into_owned(),
-            region: node
-                .map(|it| it.region.clone())
-                .filter(|it| it != UNKNOWN_REGION),
+            detail: node
+                .filter(|it| it.region != UNKNOWN_REGION)
+                .map(|it| format!("Region {}", it.region)),
             facts: vec![dns, port],
         }
     };
