@@ -77,7 +77,7 @@ groups:
           severity: warning
           cause: cluster
         annotations:
-          summary: "A node is missing stored messages. Fewest good copies of a message: {{ $value }}"
+          summary: "A node is missing stored messages. Minimum replicas of any message: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastCopiesMissing.md
       - alert: HoldfastMailDamaged
         expr: max by (cluster) (holdfast_damaged_messages) > 0

@@ -22,7 +22,7 @@ const PLACES: [(&str, &[usize]); 6] = [
     ("on the first machine", &[0]),
     ("on the second machine", &[1]),
     ("on the third machine", &[2]),
-    ("on any machine", &[ANY]),
+    ("(on any node)", &[ANY]),
     ("from outside", &[OUTSIDE]),
 ];
 pub(super) const ANY: usize = 2;

@@ -47,7 +47,7 @@ fn the_daily_check_finds_what_has_gone_bad_and_sends_no_mail() {
         primary.has_only(&[JOE]);
         pass(&sandbox, "25h");
         for node in sandbox.names() {
-            for text in ["n2 gets no session with its relay", "its server refuses"] {
+            for text in ["n2 cannot connect to its relay", "its server refuses"] {
                 sandbox.wait_until_it_says(&node, "events", &["not_ready", "\"good\":true", text]);
             }
         }
@@ -65,7 +65,7 @@ fn the_daily_check_finds_what_has_gone_bad_and_sends_no_mail() {
         let remarks = || {
             let events = String::from_utf8(sandbox.ask("n1", &["events"]).stdout).expect("text");
             let mut nodes = sandbox.names();
-            nodes.retain(|node| events.contains(&format!("{node} gets no session")));
+            nodes.retain(|node| events.contains(&format!("{node} cannot connect to its relay")));
             nodes
         };
         assert_eq!(

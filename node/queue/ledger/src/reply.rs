@@ -114,8 +114,8 @@ refusals! {
         "the domain is configured already and was left as it is"
         => "use `domain set` to change it";
     DomainHasMail:
-        "the domain still has mail, which stays"
-        => "let it be delivered, or end it first: refused mail with `mail requeue`, `mail bounce` or `mail discard`, \
+        "the domain still has mail in the queue"
+        => "wait until it is delivered, or remove it first: refused mail with `mail requeue`, `mail bounce` or `mail discard`, \
          queued mail with `mail bounce --queued` or `mail discard --queued`";
     Cancelled:
         "the message was cancelled before it was accepted; its sender still has it and will retry";

@@ -55,7 +55,7 @@ impl Error {
         match (self.missing_noun(), refusal) {
             (Some(noun), _) => format!("No such {noun}. See: holdfast {noun} list").into(),
             (_, Refusal::UnknownTarget) => {
-                "No such target. See: holdfast notify list, with the same --domain".into()
+                "No such address or webhook receives notices. See: holdfast notify list, with the same --domain".into()
             }
             (_, Refusal::NotProven) => Advised::new(
                 refusal.to_string(),

@@ -131,13 +131,18 @@ impl LeftOut {
         self.sentences().nth(self.0.keys().position(is_loss)?)
     }
 
-    /// One for each reason: `2 lines without an address: 1, 7 ("Name,E-mail")`.
+    /// One for each reason: `2 lines without an address: lines 1, 7 ("Name,E-mail")`.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         self.iter().map(|(why, lines)| {
             let count = count(lines.numbers.len() as u64, "line");
             let what = why.text();
             let which = runs(&lines.numbers);
-            format!("{count} {what}: {which} (\"{}\")", lines.first)
+            let label = if lines.numbers.len() == 1 {
+                "line"
+            } else {
+                "lines"
+            };
+            format!("{count} {what}: {label} {which} (\"{}\")", lines.first)
         })
     }
 }

@@ -43,7 +43,10 @@ pub(super) async fn run(
         client::answer(failed, client.shared_show(Empty {})).await?
     } else {
         let failed = "the settings were not changed";
-        client::answer(failed, client.shared_set(request)).await?
+        let postmaster = request.postmaster.clone().unwrap_or_default();
+        let shared = client::answer(failed, client.shared_set(request)).await?;
+        warn_about_unknown_domain(client, &postmaster).await;
+        shared
     };
     let shown = |value: &Option<String>| plain(value.as_deref().unwrap_or("none"));
     let mut lines = vec![
@@ -64,4 +67,18 @@ pub(super) async fn run(
         "overrides": overrides,
     });
     output.result("cluster-settings/v1", &value, &lines.join("\n"))
+}
+
+async fn warn_about_unknown_domain(client: &mut Client, postmaster: &str) {
+    let Some((_, domain)) = postmaster.rsplit_once('@') else {
+        return;
+    };
+    let found = client.domain_get(client::by_name(domain)).await;
+    if found.is_err_and(|status| status.code() == tonic::Code::NotFound) {
+        eprintln!(
+            "warning: {} is not a domain of the cluster. The nodes accept mail to <postmaster> only if they accept mail \
+             for this address. Check it: holdfast doctor --cluster",
+            plain(domain)
+        );
+    }
 }

@@ -162,7 +162,14 @@ pub(super) async fn run(
             .fix("see the state of the mail: holdfast mail show ID"));
     }
     let count = output::count(reply.messages, "message");
+    let is_only_refused =
+        matches!(how, "bounce" | "discard") && !decision.also_queued && decision.states.is_empty();
     let sentence = match (which.dry_run, reply.messages) {
+        (_, 0) if is_only_refused && left.is_empty() => {
+            format!(
+                "No refused mail matches, so nothing was changed. To {how} queued mail too, add --queued."
+            )
+        }
         (true, _) => {
             let size = output::bytes(reply.bytes);
             format!("{count}, {size}, would be {done}. Nothing was changed.")

@@ -310,7 +310,7 @@ fn judge_relay(name: &str, relay: &Trial) -> Finding {
     }
     Subject::Relay.fault(
         name,
-        format!("{name} gets no session with its relay {host}: {why}"),
+        format!("{name} cannot connect to its relay {host}: {why}"),
         format!("check the relay, the firewall of {name}, and courier.relay_via with its login in that node's configuration file"),
     )
 }

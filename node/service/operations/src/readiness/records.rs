@@ -55,7 +55,7 @@ pub(super) async fn check(cluster: &Cluster) -> Vec<Finding> {
 pub fn notices(view: &dyn KvRead) -> Result<Vec<Finding>, KvError> {
     let targets = query::targets(view, None)?;
     if targets.is_empty() {
-        let found = "no operator gets notices";
+        let found = "no address is set to receive notices";
         return Ok(vec![Notices.fault(
             "",
             found,
@@ -311,7 +311,7 @@ mod tests {
         let ledger = TestState::at_level(level::NEWEST);
         begins(
             notices(&ledger.kv).map(|mut it| it.remove(0)),
-            "fault notices: no operator",
+            "fault notices: no address is set",
         );
         for (kind, confirmed, gone_at_ms, expected) in [
             (

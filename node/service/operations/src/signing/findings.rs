@@ -61,9 +61,9 @@ fn sentence(verdict: Verdict, policy: Result<Option<Request>, DnsFailed>) -> &'s
         }
         (Verdict::Spf, _) => "Replies will pass DMARC, unless their recipient forwards them.",
         (Verdict::Fail, Ok(Some(Request::Reject))) => {
-            "Replies will not pass DMARC. Most servers will reject them."
+            "At present, replies fail DMARC. Most servers will reject them."
         }
-        (Verdict::Fail, _) => "Replies will not pass DMARC. They may be taken for spam.",
+        (Verdict::Fail, _) => "At present, replies fail DMARC. They may be marked as spam.",
         (Verdict::Unknown, _) => {
             "It is not known whether replies will pass DMARC: the DNS did not tell us enough."
         }

@@ -259,10 +259,10 @@ async fn change(
             (true, _) => "The list was emptied first. ",
         };
         let done = format!(
-            "{emptied}{} to add and {} to remove: the recipients of {} are as you asked.",
+            "{emptied}The recipient list of {} is updated: {} listed, {} unlisted.",
+            asked.name,
             output::count(added, "name"),
             output::count(removed, "name"),
-            asked.name
         );
         lines.insert(0, done);
     }
@@ -273,7 +273,7 @@ async fn change(
     Ok(())
 }
 
-pub(super) const LACKS_GROUPS: &str = "mail for a name that is not listed is rejected. An export of users has no groups such as \
+pub(super) const LACKS_GROUPS: &str = "once the list has a name, mail for unlisted names is rejected. An export of users has no groups such as \
     info@, and may have no aliases: add them to the list. With `domain set --unlisted defer`, a missing name bounces no mail";
 
 /// Warns if the list has no effect, or if it has one and comes from a file.

@@ -450,7 +450,11 @@ impl DomainState {
         for problem in &self.problems {
             let age = span(now.since(problem.since.unwrap_or(now)));
             let (text, why) = match &problem.kind {
-                Kind::Unprotected { .. } => ("not protected".to_owned(), ""),
+                // First, because the reason at the end is never about this.
+                Kind::Unprotected { .. } => {
+                    says.insert(0, "not protected".to_owned());
+                    continue;
+                }
                 Kind::Full { .. } => ("full".to_owned(), ""),
                 Kind::Paused { until } => {
                     (format!("paused for {} more", span(until.since(now))), "")

@@ -124,7 +124,7 @@ fn why_never_checked(cluster: &Cluster, others: &[Member]) -> Option<&'static st
     } else if cluster.is_drained() {
         Some("the node is drained")
     } else {
-        setup::is_playground(cluster).then_some("no sender can find a sandbox")
+        setup::is_playground(cluster).then_some("a sandbox has no public port 25")
     }
 }
 
