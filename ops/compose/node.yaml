@@ -22,8 +22,6 @@ services:
     cap_add: [NET_BIND_SERVICE, SETUID]
     security_opt: ["no-new-privileges:true"]
     read_only: true
-    ulimits:
-      nofile: 65536
     tmpfs: ["/run/holdfast:uid=64025,gid=64025,mode=0750"]
     volumes: ["data:/var/lib/holdfast", "/etc/holdfast:/etc/holdfast:ro"]
 
