@@ -189,7 +189,7 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         page.fill("textarea[name=add]", table);
         page.press("Change");
         page.expect("1 name to add, 0 names to remove, 2 unchanged");
-        page.expect("1 line with addresses of other domains: 3");
+        page.expect("1 line with addresses of other domains: line 3");
         page.picture("7-recipients-preview");
         assert_eq!(send("eve@example.test"), 550);
         page.press("Change the list");

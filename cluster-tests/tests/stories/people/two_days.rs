@@ -181,7 +181,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.reload_until(&table, "404 people");
         admin.reload_until(
             &format!("{n1}/d/{DOMAIN}"),
-            "of 404 people have a private address",
+            "of 404 users have a private address",
         );
         look(&admin, "01-overview");
         admin.go(&table);
