@@ -253,7 +253,7 @@ fn the_issuer_of_the_console_needs_https_and_all_its_keys() {
     assert!(with(keys).unwrap().warnings()[0].contains("/nonexistent has no secret"));
     for (old, new, why) in [
         ("https://i", "http://i", "console.issuer: must be a URL"),
-        (":8444", "/path", "console.url: must be a URL"),
+        (":8444", "/path", "console.url: must be an https URL"),
         ("client_id", "#", "needs console.client_id"),
         ("issuer", "#", "needs console.issuer"),
     ] {
