@@ -44,6 +44,11 @@ impl LeaderContact {
         self.0.lock().accepted = Some(Instant::now());
     }
 
+    /// Records that the leader steps down, and that its successor cannot reach this node.
+    pub(crate) fn end(&self) {
+        self.0.lock().accepted = None;
+    }
+
     /// Whether openraft has accepted entries or a heartbeat within this time.
     pub(crate) fn is_younger_than(&self, age: Duration) -> bool {
         let accepted = self.0.lock().accepted;

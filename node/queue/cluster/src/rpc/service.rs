@@ -302,7 +302,12 @@ impl wire::raft_server::Raft for Service {
         use wire::transfer_reply::Outcome;
         let handled = self.replica.raft.handle_transfer_leader(rpc).await;
         let outcome = match handled.map_err(broken)? {
-            Ok(()) => Outcome::Accepted(true),
+            Ok(()) => {
+                if !Replica(self.replica.clone()).talks_with(NodeId(request.to_node)) {
+                    self.replica.leader_contact.end();
+                }
+                Outcome::Accepted(true)
+            }
             Err(refused) => Outcome::Refused(refused.to_string()),
         };
         Ok(Response::new(wire::TransferReply {

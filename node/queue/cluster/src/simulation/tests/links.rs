@@ -322,3 +322,22 @@ fn an_operators_leader_stays_while_a_majority_accepts_mail_and_the_third_node_sa
     assert_eq!(says, Some((true, false, true)));
     simulation.ends_well();
 }
+
+/// No election tells that node of the new leader. It would take mail until it misses the old leader's heartbeats.
+#[test]
+fn a_node_that_the_next_leader_cannot_reach_stops_taking_mail_at_the_transfer() {
+    let template = template();
+    let mut simulation = Simulation::on_three_continents(&template, 2);
+    let [first, chosen, third] = simulation.roles(&template);
+    let node = template.identities[chosen].node_id;
+    simulation.switch.refuse(chosen, third);
+    assert!(simulation.until(15_000, |it| !it.replica(third).unwrap().talks_with(node)));
+    assert!(simulation.replica(third).unwrap().commits());
+    let handed_over = simulation.on(first, 30_000, move |it| async move {
+        hand_over(&it, Some(node)).await
+    });
+    assert!(matches!(handed_over, Some(Ok(()))));
+    let commits = simulation.on(third, 10, |it| async move { it.commits() });
+    assert_eq!(commits, Some(false));
+    simulation.ends_well();
+}
