@@ -200,8 +200,10 @@ impl AsyncWrite for Counted {
 }
 
 mod kernel {
-    use std::sync::LazyLock;
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+    use std::sync::atomic::{AtomicBool, Ordering};
 
+    use nix::sys::socket::{GetSockOpt, getsockopt};
     use nix::{getsockopt_impl, libc, sockopt_impl};
     use tokio::net::TcpStream;
 
@@ -218,17 +220,6 @@ mod kernel {
     const DATA_SEGS_OUT: usize = 39;
     const DSACK_DUPS: usize = 54;
 
-    /// Before Linux 4.19 the struct is shorter, and nix would panic.
-    static HAS_ALL_FIELDS: LazyLock<bool> = LazyLock::new(|| {
-        let system = nix::sys::utsname::uname();
-        system.is_ok_and(|it| version(&it.release().to_string_lossy()) >= Some((4, 19)))
-    });
-
-    fn version(release: &str) -> Option<(u32, u32)> {
-        let mut numbers = release.split(|c: char| !c.is_ascii_digit());
-        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-    }
-
     /// Since the connection has opened. They wrap around.
     #[derive(Clone, Copy, Default)]
     pub(super) struct Counters {
@@ -238,13 +229,55 @@ mod kernel {
     }
 
     pub(super) fn counters(stream: &TcpStream) -> Option<Counters> {
-        let info = HAS_ALL_FIELDS.then(|| nix::sys::socket::getsockopt(stream, TcpInfo));
-        let info = info?.ok()?;
+        static IS_SHORT: AtomicBool = AtomicBool::new(false);
+        let info = read(stream, TcpInfo, &IS_SHORT)?;
         Some(Counters {
             sent: info[DATA_SEGS_OUT],
             sent_again: info[TOTAL_RETRANS],
             duplicates: info[DSACK_DUPS],
         })
+    }
+
+    /// nix panics at a shorter answer, and cannot tell its length beforehand. Linux before 4.19 gives one, and so does
+    /// qemu-user, whatever version it reports.
+    fn read<O: GetSockOpt>(stream: &TcpStream, option: O, is_short: &AtomicBool) -> Option<O::Val> {
+        if is_short.load(Ordering::Relaxed) {
+            return None;
+        }
+        let answer = catch_unwind(AssertUnwindSafe(|| getsockopt(stream, option)));
+        if answer.is_err() && !is_short.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                "this kernel's TCP_INFO is too short, so packet loss is not measured; the panic above has no other effect"
+            );
+        }
+        answer.ok()?.ok()
+    }
+
+    #[cfg(test)]
+    mod tests {
+        use super::*;
+        use crate::listen::Listener;
+
+        sockopt_impl!(
+            #[allow(unreachable_pub, reason = "the macro makes the type public")]
+            LongerThanAnyKernels,
+            GetOnly,
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            [u32; 1024]
+        );
+
+        #[tokio::test]
+        async fn a_kernel_with_fewer_counters_is_asked_once_and_breaks_no_connection() {
+            let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+            let stream = TcpStream::connect(listener.address().unwrap())
+                .await
+                .unwrap();
+            let is_short = AtomicBool::new(false);
+            assert!(read(&stream, TcpInfo, &is_short).is_some());
+            assert!(read(&stream, LongerThanAnyKernels, &is_short).is_none());
+            assert!(read(&stream, TcpInfo, &is_short).is_none());
+        }
     }
 }
 
