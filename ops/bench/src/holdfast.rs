@@ -120,10 +120,20 @@ impl Sandbox {
         scratch: &Path,
         round_trips: RoundTrips<N>,
     ) -> io::Result<Self> {
+        Self::start_with_profile(binary, scratch, round_trips, "global")
+    }
+
+    pub(crate) fn start_with_profile<const N: usize>(
+        binary: &Path,
+        scratch: &Path,
+        round_trips: RoundTrips<N>,
+        wan_profile: &str,
+    ) -> io::Result<Self> {
         let dir = tempfile::tempdir_in(scratch)?;
         let network = Network::start(round_trips)?;
         let machines = network.machines.iter().zip(1..=SITES);
-        let nodes = machines.map(|(machine, number)| Node::configure(dir.path(), number, machine));
+        let nodes = machines
+            .map(|(machine, number)| Node::configure(dir.path(), number, machine, wan_profile));
         let mut sandbox = Self {
             binary: binary.to_owned(),
             primary: SocketAddr::from((network.machines[0].gateway, 2525)),
@@ -251,10 +261,14 @@ impl Sandbox {
         self.binary = binary.to_owned();
         for node in 0..self.nodes.len() {
             self.stop(node)?;
-            self.serve(node)?;
-            self.nodes[node].wait_until_ready()?;
+            self.serve_until_ready(node)?;
         }
         Ok(())
+    }
+
+    pub(crate) fn serve_until_ready(&mut self, node: usize) -> io::Result<()> {
+        self.serve(node)?;
+        self.nodes[node].wait_until_ready()
     }
 
     /// A command on the machine of a node.
@@ -356,7 +370,12 @@ impl Sandbox {
 
 impl Node {
     /// Writes the file of a node that does not run yet. Its limits are those of `holdfast dev`.
-    fn configure(dir: &Path, number: usize, machine: &Machine) -> io::Result<Self> {
+    fn configure(
+        dir: &Path,
+        number: usize,
+        machine: &Machine,
+        wan_profile: &str,
+    ) -> io::Result<Self> {
         let node = Self {
             pid: 0,
             cluster: (machine.far, 7400).into(),
@@ -375,6 +394,7 @@ impl Node {
             r#"data_dir = "n{number}"
 name = "n{number}"
 region = "site{number}"
+wan_profile = "{wan_profile}"
 smtp.listen = ["{smtp}"]
 smtp.name = "mx{number}.holdfast.example"
 smtp.public_address = "{smtp}"

@@ -6,17 +6,15 @@ mod checks;
 mod child;
 mod counts;
 mod depth;
-mod drain;
+mod far_apart;
 mod holdfast;
 mod lists;
 mod load;
-mod loss;
 mod machine;
 mod mix;
 mod network;
 mod postfix;
 mod primary;
-mod regions;
 mod report;
 mod senders;
 mod session;
@@ -30,6 +28,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
 
+use far_apart::{drain, election, loss, regions};
 use report::{BEFORE, Better, HOLDFAST, POSTFIX, Report};
 
 /// The domain that both hold mail for.
@@ -105,6 +104,8 @@ enum Step {
     Drain,
     /// Sites that are 100 ms apart, of which one loses packets: the wait for each size of the mix, and catching up.
     Loss,
+    /// The pause after the leader is killed, for each `wan_profile`.
+    Election,
     /// `domain list` and `domain export` with many domains.
     Lists,
     /// Searches in the deepest queue of `depth`.
@@ -204,6 +205,7 @@ fn measure(options: &Options) -> io::Result<Report> {
             }
             Step::Drain => drain::measure(options, scratch.path(), &mut report)?,
             Step::Loss => loss::measure(options, scratch.path(), &mut report)?,
+            Step::Election => election::measure(options, scratch.path(), &mut report)?,
             Step::Lists => lists::domains(options, scratch.path(), &mut report)?,
             Step::Search => lists::search(options, scratch.path(), &mut report)?,
             Step::Counts => counts::measure(options, scratch.path(), &mut report)?,
