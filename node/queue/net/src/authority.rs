@@ -70,7 +70,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn create(cluster_id: [u8; 16]) -> Result<Self, AuthorityError> {
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let key = new_key()?;
         let certificate = Self::params(cluster_id, &key).self_signed(&key)?;
         Ok(Self {
             certificate: certificate.der().to_vec(),
@@ -193,16 +193,21 @@ fn validity(params: &mut CertificateParams, life: Duration) {
     params.not_after = (now + life).into();
 }
 
+/// A key for TLS. Every client must accept this kind (RFC 8446 section 9.1), but not rcgen's default, P-384.
+pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
 /// A new key (PKCS #8, DER) and a certificate request for it (PKCS #10, DER).
 pub fn request() -> Result<(Vec<u8>, Vec<u8>), AuthorityError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    let key = new_key()?;
     let request = CertificateParams::default().serialize_request(&key)?;
     Ok((key.serialize_der(), request.der().to_vec()))
 }
 
 /// A new private key for a server's certificate (PKCS #8, PEM).
 pub fn server_key() -> Result<String, AuthorityError> {
-    Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?.serialize_pem())
+    Ok(new_key()?.serialize_pem())
 }
 
 /// A certificate request (PKCS #10, DER) for a key that [`server_key`] made. The request has host names and no subject

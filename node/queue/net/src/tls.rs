@@ -134,12 +134,16 @@ impl Identity {
     /// Makes a new self-signed certificate. Most senders encrypt without checking names, so it protects against
     /// eavesdropping. A sender that checks names, and a browser, need a real certificate.
     pub fn self_signed(name: &str) -> Result<Self, TlsError> {
-        let made = rcgen::generate_simple_self_signed(vec![name.to_owned()])
-            .map_err(|e| TlsError::Certificate(e.to_string()))?;
-        Ok(Self {
-            chain: vec![made.cert.der().clone()],
-            key: key(&made.signing_key.serialize_der()),
-        })
+        let make = || {
+            let pair = authority::new_key()?;
+            let certificate =
+                rcgen::CertificateParams::new([name.to_owned()])?.self_signed(&pair)?;
+            Ok(Self {
+                chain: vec![certificate.der().clone()],
+                key: key(&pair.serialize_der()),
+            })
+        };
+        make().map_err(|e: rcgen::Error| TlsError::Certificate(e.to_string()))
     }
 
     /// The earliest expiry of any certificate in the chain, in seconds of Unix time.

@@ -160,3 +160,35 @@ async fn a_primary_that_asks_for_a_certificate_gets_ours() {
         assert_eq!(accepted, is_known);
     }
 }
+
+/// RFC 8446 section 9.1.
+#[tokio::test]
+async fn a_sender_with_only_the_mandatory_algorithms_can_use_a_self_signed_certificate() {
+    let mut provider = aws_lc_rs::default_provider();
+    provider.kx_groups = vec![aws_lc_rs::kx_group::SECP256R1];
+    provider.cipher_suites = vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256];
+    let schemes = provider.signature_verification_algorithms.mapping;
+    let mandatory = rustls::SignatureScheme::ECDSA_NISTP256_SHA256;
+    let at = schemes.iter().position(|it| it.0 == mandatory).unwrap();
+    provider.signature_verification_algorithms.mapping = &schemes[at..=at];
+    let provider = Arc::new(provider);
+    let verifier = Verifier {
+        accepted: Accepted::Server(Trust::Anyone, "mx.example".into()),
+        provider: provider.clone(),
+        has_certificate: AtomicBool::new(false),
+    };
+    let sender = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap()
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth();
+    let sender = TlsConnector::from(Arc::new(sender));
+    let node = smtp_server(Identity::self_signed("mx.example").unwrap()).unwrap();
+
+    let (ours, theirs) = tokio::io::duplex(1 << 16);
+    let name = server_name("mx.example").unwrap();
+    let (accepted, connected) = tokio::join!(node.0.accept(ours), sender.connect(name, theirs));
+    accepted.unwrap();
+    connected.unwrap();
+}
