@@ -323,9 +323,9 @@ fn an_operators_leader_stays_while_a_majority_accepts_mail_and_the_third_node_sa
     simulation.ends_well();
 }
 
-/// No election tells that node of the new leader. It would take mail until it misses the old leader's heartbeats.
+/// No election tells that node of the new leader. It would accept mail until it misses the old leader's heartbeats.
 #[test]
-fn a_node_that_the_next_leader_cannot_reach_stops_taking_mail_at_the_transfer() {
+fn a_node_that_the_next_leader_cannot_reach_stops_accepting_mail_at_the_transfer() {
     let template = template();
     let mut simulation = Simulation::on_three_continents(&template, 2);
     let [first, chosen, third] = simulation.roles(&template);
