@@ -45,6 +45,7 @@ fn receive(
         tls: tls::smtp_server(tls::Identity::self_signed(name).unwrap()).unwrap(),
     };
     let dependencies = Dependencies {
+        has_zones: false,
         cluster: cluster.clone(),
         pickup_requests: Arc::default(),
         resolver: Resolver::new(&[dns], Memory::Kept).unwrap(),

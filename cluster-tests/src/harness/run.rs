@@ -165,7 +165,7 @@ impl Run {
         reports.come_up();
         let sandbox = Sandbox::on_machines(binary, count, &network, size, reports.address());
         let first = primaries[0].address().to_string();
-        sandbox.set_up("n1", &["domain", "add", DOMAINS[0], "--primary", &first]);
+        sandbox.add_queue(DOMAINS[0], &first);
         let mut run = Self::with(recorder, primaries, sandbox, Some(network), size);
         run.reports = Some(reports);
         run
@@ -179,7 +179,7 @@ impl Run {
         size: Size,
     ) -> Self {
         let other = primaries[1].address().to_string();
-        sandbox.set_up("n1", &["domain", "add", DOMAINS[1], "--primary", &other]);
+        sandbox.add_queue(DOMAINS[1], &other);
         for node in sandbox.names() {
             for domain in DOMAINS {
                 wait_for(&format!("{domain} at {node}"), || {

@@ -28,6 +28,10 @@ use super::{PATIENCE, wait_for, wait_while_moving, wait_without_failing};
 pub use node::Node;
 pub use unpacked::Unpacked;
 
+/// The settings of a domain whose tests are about the queue. The nodes ask its primary about no recipient, so that they
+/// queue the mail that it refuses. And they keep no copies on its first day, so that bodies are deleted.
+const ONLY_QUEUES: [&str; 4] = ["--recipients", "any", "--keep-delivered", "none"];
+
 /// Names another binary to test.
 const BINARY_VARIABLE: &str = "HOLDFAST_BIN";
 /// The number of ports in the configuration of a node of `holdfast dev`.
@@ -84,8 +88,22 @@ impl Sandbox {
         let folder = new_folder();
         let nodes = count.to_string();
         let port = ports::free(count).to_string();
-        let options = [&["--nodes", &nodes, "--smtp-port", &port], options].concat();
-        Self::start_in(folder, binary, domain, primary, &options)
+        let mut options = [&["--nodes", &nodes], options].concat();
+        if !options.contains(&"--smtp-port") {
+            options.extend(["--smtp-port", &port]);
+        }
+        let sandbox = Self::start_in(folder, binary, domain, primary, &options);
+        sandbox.set_up(
+            "n1",
+            &[&["domain", "set", domain], &ONLY_QUEUES[..]].concat(),
+        );
+        sandbox
+    }
+
+    /// Adds a further domain for a test of the queue.
+    pub fn add_queue(&self, domain: &str, primary: &str) {
+        let add = ["domain", "add", domain, "--primary", primary];
+        self.set_up("n1", &[&add[..], &ONLY_QUEUES].concat());
     }
 
     fn start_in(

@@ -54,6 +54,8 @@ fn what_one_exchanger_defers_goes_to_the_next_but_not_to_a_backup_beside_ours() 
                 DOMAIN,
                 "--primary",
                 "mx",
+                "--while-up",
+                "relay",
                 "--probation",
                 "none",
             ],

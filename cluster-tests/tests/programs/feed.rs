@@ -21,9 +21,10 @@ alias.test. MX 10 mail.alias.test.
 mail.alias.test. A 192.0.2.25
 all.test. MX 10 host.test.
 parked.test. MX 10 host.test.
-late.test. MX 10 filter.test.
-late.test. MX 20 n1.holdfast.test.
+late.test. MX 10 n1.holdfast.test.
 elsewhere.test. MX 10 filter.test.
+elsewhere.test. MX 15 host.test.
+elsewhere.test. MX 20 n1.holdfast.test.
 example.test. MX 10 host.test.
 filter.test. A 192.0.2.99
 ";
@@ -116,13 +117,25 @@ fn domains_and_recipients_follow_a_postfix_and_a_stale_list_loses_no_mail() {
         let zone = name_server(ZONE, &postfix.etc());
         let dns = zone.address().to_string();
         let sandbox = Sandbox::start_with(3, DOMAIN, Mailbox::new().address(), &["--dns", &dns]);
+        let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
+        let added = sandbox.must(
+            "n2",
+            &[
+                "notify",
+                "add",
+                &hook.url("/"),
+                "--private-addresses",
+                "allow",
+            ],
+        );
+        hook.trust(added["secret"].as_str().expect("a secret"));
         let hoster = Hoster { postfix, sandbox };
         assert!(!hoster.export().status.success(), "the tables are missing");
         hoster.set_tables("", "");
 
         let (_, planned) = hoster.sync(&["--dry-run"]);
         for line in [
-            "elsewhere.test is skipped: its MX records",
+            "elsewhere.test is skipped: its first MX",
             "example.test is skipped: its primary is 127.0.0.1",
             "4 new, 0 changed, 0 unchanged, 2 skipped",
         ] {
@@ -131,6 +144,12 @@ fn domains_and_recipients_follow_a_postfix_and_a_stale_list_loses_no_mail() {
         let (code, first) = hoster.sync(&[]);
         assert!(code == Some(0) && first.contains("4 new"), "{first}");
         assert_eq!(hoster.sync(&[]), (Some(0), String::new()));
+        let skipped = hook.wait_for("/", "domain.skipped");
+        assert!(
+            skipped.body.contains("holdfast domain add elsewhere.test"),
+            "{}",
+            skipped.body
+        );
 
         // A domain whose DNS fails does not stop the others.
         zone.says(&format!("{ZONE}broken.test. MX SERVFAIL"));
@@ -154,7 +173,7 @@ fn domains_and_recipients_follow_a_postfix_and_a_stale_list_loses_no_mail() {
         for address in ["invented@shop.test", "invented@alias.test", "new@shop.test"] {
             assert_eq!(hoster.answer_to(address), 451, "{address}");
         }
-        assert_eq!(hoster.answer_to("someone@outside.test"), 550);
+        assert_eq!(hoster.answer_to("someone@outside.test"), 454);
         hoster.postfix.start();
         assert_eq!(send(PRIMARY, BOB, "new@shop.test", "the retry").code, 250);
         for domain in ["shop.test", "alias.test", "all.test", "late.test"] {
@@ -165,20 +184,13 @@ fn domains_and_recipients_follow_a_postfix_and_a_stale_list_loses_no_mail() {
         // info@ has two mailboxes, and away@ has none.
         wait_for_many(8, "messages", || hoster.postfix.messages().len());
 
-        a_move_is_noticed(&hoster, &|records| zone.says(records));
+        a_move_is_noticed(&hoster, &hook, &|records| zone.says(records));
     });
 }
 
 /// The first MX of `late.test` was never its primary.
-fn a_move_is_noticed(hoster: &Hoster, publish: &dyn Fn(&str)) {
+fn a_move_is_noticed(hoster: &Hoster, hook: &Hook, publish: &dyn Fn(&str)) {
     let sandbox = &hoster.sandbox;
-    let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
-    let url = hook.url("/");
-    let added = sandbox.must(
-        "n2",
-        &["notify", "add", &url, "--private-addresses", "allow"],
-    );
-    hook.trust(added["secret"].as_str().expect("a secret"));
     let is_moved = |domain| {
         sandbox.ask("n2", &["domain", "check", domain]);
         hoster.state(domain).contains("\"moved\"")

@@ -14,6 +14,7 @@ mod original_client;
 mod pass_through;
 mod shared_server;
 mod tls_policies;
+mod twin;
 mod unproven_senders;
 mod verification;
 
@@ -98,9 +99,20 @@ fn restart_with(
     sandbox.wait_until_healthy();
 }
 
-/// Adds a domain whose mail goes by its MX records.
+/// Adds a domain whose mail goes by its MX records, also while its hosts are up.
 fn add_by_mx(sandbox: &Sandbox, domain: &str) {
-    sandbox.set_up("n1", &["domain", "add", domain, "--primary", "mx"]);
+    sandbox.set_up(
+        "n1",
+        &[
+            "domain",
+            "add",
+            domain,
+            "--while-up",
+            "relay",
+            "--recipients",
+            "any",
+        ],
+    );
 }
 
 /// Waits until the customer's domain is described with these words.

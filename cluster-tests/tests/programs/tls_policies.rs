@@ -5,7 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
 
-use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world};
+use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
     Certificate, Exim, Haproxy, Mailbox, Postfix, SignedZone, need_programs, send,
 };
@@ -59,6 +59,9 @@ const CASES: [(&str, u8, Option<&str>); 16] = [
         Some("does not name mx.sts-other-host.test"),
     ),
 ];
+
+/// These domains name their MX host as the primary. The others have `--primary mx`.
+const NAMED: [&str; 4] = ["own-key", "other-key", "sts", "sts-stripped"];
 
 /// The last part of an address of Postfix: without TLS, with a certificate of its own, with one of the authority.
 const PLAIN: u8 = 1;
@@ -201,7 +204,7 @@ mx.own-authority.test. CNAME mx.sts.test.
             .unwrap();
         }
         let web = host(PLAIN, 443);
-        let _web = Haproxy::start(
+        let policy_host = Haproxy::start(
             &format!("frontend web\n  mode http\n  bind {web} ssl{certificates}\n{policies}"),
             &[web],
         );
@@ -216,7 +219,12 @@ mx.own-authority.test. CNAME mx.sts.test.
             &[("SSL_CERT_FILE", authority.file.clone())],
         );
         for (name, ..) in CASES {
-            add_by_mx(&sandbox, &format!("{name}.test"));
+            let domain = format!("{name}.test");
+            add_by_mx(&sandbox, &domain);
+            if NAMED.contains(&name) {
+                let host = format!("mx.{domain}");
+                sandbox.must("n1", &["domain", "set", &domain, "--primary", &host]);
+            }
             let answer = send(
                 sandbox.node("n1").smtp,
                 BOB,
@@ -237,6 +245,42 @@ mx.own-authority.test. CNAME mx.sts.test.
         subjects.sort_unstable();
         expected.sort_unstable();
         assert_eq!(subjects, expected);
+
+        // The policy outlasts a restart, although its host is gone.
+        wait_for("the policy to be stored", || {
+            let shown = sandbox.must("n1", &["domain", "show", "sts-stripped.test"]);
+            (!shown["problems"].to_string().contains("unchecked")).then_some(())
+        });
+        drop(policy_host);
+        restart_with(
+            &mut sandbox,
+            str::to_owned,
+            &[("SSL_CERT_FILE", authority.file.clone())],
+        );
+        let checked = sandbox
+            .ask("n1", &["domain", "check", "sts-stripped.test"])
+            .stdout;
+        let checked = String::from_utf8_lossy(&checked);
+        assert!(
+            checked.contains("TLS is demanded by the MTA-STS policy"),
+            "{checked}"
+        );
+
+        // An operator's choice wins.
+        sandbox.must(
+            "n1",
+            &[
+                "domain",
+                "set",
+                "sts-stripped.test",
+                "--tls",
+                "opportunistic",
+            ],
+        );
+        assert_eq!(
+            primary.wait_for(expected.len() + 1).len(),
+            expected.len() + 1
+        );
     });
 }
 

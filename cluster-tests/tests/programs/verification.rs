@@ -1,9 +1,9 @@
 //! The nodes ask Postfix about recipients, and tell senders what it has meant.
 
-use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world};
-use holdfast_cluster_tests::story::{Postfix, need_programs, send};
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
+use holdfast_cluster_tests::story::{Postfix, Zone, need_programs, send};
 
-use crate::{BOB, DOMAIN, JOE};
+use crate::{BOB, DOMAIN, JOE, TTL};
 
 #[test]
 #[ignore = "needs root"]
@@ -18,7 +18,8 @@ fn a_mailbox_that_takes_no_bounces_exists_and_a_full_one_is_asked_again() {
         );
         primary.start();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
-        sandbox.must("n1", &["domain", "set", DOMAIN, "--recipients", "verify"]);
+        let verify = ["--recipients", "verify", "--unlisted", "reject"];
+        sandbox.must("n1", &[&["domain", "set", DOMAIN], &verify[..]].concat());
         let code = |user: &str| {
             send(
                 sandbox.node("n1").smtp,
@@ -36,5 +37,50 @@ fn a_mailbox_that_takes_no_bounces_exists_and_a_full_one_is_asked_again() {
         // Only what holds for every sender and every hour was recorded.
         primary.stop();
         assert_eq!(users.map(code), [250, 550, 451, 451]);
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_primary_that_denies_relaying_is_no_protection() {
+    in_its_own_world(|| {
+        need_programs(&["postfix"]);
+        let primary = Postfix::with_mailbox(JOE, "");
+        primary.start();
+        let zone = Zone::new(TTL);
+        zone.says(
+            "n1.holdfast.test. A 192.0.2.1
+             example.test. MX 20 n1.holdfast.test.
+             other.test. MX 20 n1.holdfast.test.",
+        );
+        let dns = zone.address().to_string();
+        let sandbox = Sandbox::start_with(1, DOMAIN, primary.address(), &["--dns", &dns]);
+        sandbox.add_queue("other.test", &primary.address().to_string());
+        let is_denied = |domain| {
+            let shown = sandbox.must("n1", &["domain", "show", domain]);
+            shown["problems"]
+                .to_string()
+                .contains("Relay access denied")
+        };
+        wait_for("the first check", || is_denied("other.test").then_some(()));
+        // That the server lacks a postmaster is no fault.
+        for (domain, is_fault) in [(DOMAIN, false), ("other.test", true)] {
+            let checked = sandbox.ask("n1", &["domain", "check", domain]).stdout;
+            let is_found = String::from_utf8_lossy(&checked).contains("does not know the domain");
+            assert_eq!(
+                (is_found, is_denied(domain)),
+                (is_fault, is_fault),
+                "{domain}"
+            );
+        }
+        primary.command(
+            "postconf",
+            &["virtual_mailbox_domains = example.test other.test"],
+        );
+        primary.command("postfix", &["reload"]);
+        wait_for("the repair", || {
+            sandbox.ask("n1", &["domain", "check", "other.test"]);
+            (!is_denied("other.test")).then_some(())
+        });
     });
 }

@@ -190,6 +190,7 @@ impl Node {
         // In a rehearsal of a restore, port 25 stays open and gives every client a temporary error.
         services.start(Stage::Clients, "inbound", Runs, |stop| {
             let dependencies = inbound::Dependencies {
+                has_zones: config.has_zone(),
                 cluster: cluster.clone(),
                 pickup_requests: requests.clone(),
                 resolver,

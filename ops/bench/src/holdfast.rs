@@ -166,6 +166,9 @@ impl Sandbox {
             DOMAIN,
             "--primary",
             &sandbox.primary.to_string(),
+            // As after the domain's first day. Postfix keeps no copies either.
+            "--keep-delivered",
+            "none",
         ])?;
         Ok(sandbox)
     }

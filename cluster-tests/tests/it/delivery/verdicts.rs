@@ -34,7 +34,15 @@ fn what_a_primary_said_of_its_recipients_outlives_it_and_the_leader() {
         run.primary_behaves(DOMAINS[0], Behaviour::Reliable);
         run.primaries_come_up();
         // In the probation, a sender of mail for an unknown name would have to wait.
-        let short = ["domain", "set", DOMAINS[0], "--probation", "1s"];
+        let short = [
+            "domain",
+            "set",
+            DOMAINS[0],
+            "--probation",
+            "1s",
+            "--unlisted",
+            "reject",
+        ];
         run.sandbox.must(&run.leader(), &short);
         run.verify(DOMAINS[0], KEEP_YES_SECONDS, KEEP_NO_SECONDS);
         let begun = Instant::now();

@@ -19,7 +19,8 @@ fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
         mailbox.has_only(&[JOE, NEW]);
         mailbox.come_up();
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
-        sandbox.must("n1", &["domain", "set", DOMAIN, "--recipients", "verify"]);
+        let verify = ["--recipients", "verify", "--unlisted", "reject"];
+        sandbox.must("n1", &[&["domain", "set", DOMAIN], &verify[..]].concat());
         let bobs = senders.address().to_string();
         sandbox.set_up("n1", &["domain", "add", SENDERS, "--primary", &bobs]);
         let give = |sandbox: &Sandbox, node: &str, to: &str, subject: &str| {

@@ -47,7 +47,12 @@ pub(super) async fn answer(shared: &Shared, client: IpAddr, etrn: Etrn) -> Reply
             let text = format!("node {name} not allowed: {why}");
             Reply::new(459, 7, 1, text)
         }
-        Err(why @ (NotStarted::TooOften | NotStarted::Paused | NotStarted::Unable(_))) => {
+        Err(
+            why @ (NotStarted::TooOften
+            | NotStarted::Paused
+            | NotStarted::Moved
+            | NotStarted::Unable(_)),
+        ) => {
             let text = format!("unable to queue messages for node {name}: {why}");
             Reply::new(458, 3, 2, text)
         }

@@ -14,12 +14,14 @@
 //! | folder or file | has |
 //! |---|---|
 //! | `transaction/` | why a sender, a recipient or a message is rejected |
+//! | `admission/` | whether a sender goes to a better host, and whether a recipient exists |
 //! | `submission/` | the rules for mail that customers write, their logins, and DKIM signing |
 //! | `filters/` | blocklists and rspamd |
 //! | `pass_through/`, `deferred/` | what senders get while the primary is up |
 //! | `recipient_verification.rs`, `postmaster.rs` | callouts to the primary, and mail to `<postmaster>` |
 //! | `etrn.rs`, `primary_returned.rs` | two ways in which a client starts the delivery of queued mail |
 
+pub mod admission;
 mod deferred;
 mod etrn;
 pub mod filters;
@@ -59,13 +61,14 @@ use holdfast_smtp::server::{self, Service, Session};
 use holdfast_system::spawn;
 use holdfast_system::ticker::Ticker;
 use holdfast_transport::pickup::PickupRequests;
+use holdfast_transport::primary::better_host::BetterHosts;
 use holdfast_transport::smtp_io::server::{Stream, serve};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use deferred::DeferredSenders;
+pub use deferred::DeferredSenders;
 use filters::Filters;
 use metrics::Counters;
 use pass_through::limits::PassLimits;
@@ -151,6 +154,8 @@ pub struct Dependencies {
     pub cluster: Cluster,
     pub pickup_requests: Arc<PickupRequests>,
     pub resolver: Resolver,
+    /// Whether the DNS can have the zones of the domains. Those of a sandbox are in no public zone.
+    pub has_zones: bool,
     /// `None`: no client can log in.
     pub logins: Option<Arc<dyn Logins>>,
     pub metrics: Metrics,
@@ -162,6 +167,7 @@ struct Shared {
     counters: Counters,
     pickup_requests: Arc<PickupRequests>,
     verification: Arc<RecipientVerification>,
+    better_hosts: Option<Arc<BetterHosts>>,
     deferred_senders: Arc<Mutex<DeferredSenders>>,
     pass_limits: PassLimits,
     resolver: Resolver,
@@ -178,6 +184,8 @@ impl Shared {
         metrics.register(|registry| counters.register(registry));
         Self {
             verification: RecipientVerification::new(cluster.clone(), resolver.clone()),
+            better_hosts: (dependencies.has_zones)
+                .then(|| BetterHosts::new(cluster.clone(), resolver.clone())),
             deferred_senders: Arc::default(),
             pass_limits: PassLimits::default(),
             pickup_requests: dependencies.pickup_requests,

@@ -1,17 +1,12 @@
-//! Asks the primary whether it accepts mail for a recipient, and records the answer in the cluster (`CacheAnswer`).
+//! Makes the callouts that ask a primary whether it accepts a recipient, and records the answers (`CacheAnswer`).
+//! `admission/` decides when to ask, and what an answer means.
 //!
 //! A *callout* is an SMTP session without content. Its sender is the postmaster of this node: some mailboxes refuse the
-//! null sender, and an answer about the client's sender would not apply to others. It takes ten seconds at most. By
-//! default, a yes counts for a day, and a no for half an hour. While the primary does not answer, an old yes stays
-//! valid for 366 days, and the sender of mail for an unknown recipient gets 451.
+//! null sender, and an answer about the client's sender would not apply to others. It takes ten seconds at most.
 //!
-//! Senders choose the names, and each callout costs the primary a connection. So there is one callout for a name at a
-//! time, and a few for a domain. A primary that does not answer gets no callout for a moment. The cluster remembers ten
-//! thousand names of a domain, and prefers those with a yes.
-//!
-//! Senders also choose how a name is written. An answer in the cluster's state counts for all spellings of a name, and
-//! U+212A KELVIN SIGN is a spelling of `k`. But the no to `\u{212A}arl` is not about `karl`. So the node records a no
-//! only if the name has the spelling that the state has, and only equal spellings share an answer.
+//! Senders choose the names, and each callout costs the primary a connection. So there is one callout for a spelling of a
+//! name at a time, and a few for a domain. A primary that does not answer gets no callout for a moment. The cluster
+//! remembers ten thousand names of a domain, and prefers those with a yes.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -20,21 +15,20 @@ use std::time::Duration;
 
 use holdfast_cluster::random_id;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, KvError, RecipientStatus, query, verification_counts};
-use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
-use holdfast_mail::answer::{MailboxState, Subject};
+use holdfast_ledger::{Command, KvError};
 use holdfast_mail::ip::network::enclosing_networks;
-use holdfast_mail::{Address, Domain, Network, mutant};
+use holdfast_mail::{Address, Domain, Network};
 use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_smtp::client::{RcptStatus, RecipientResult};
 use holdfast_system::spawn;
 use holdfast_transport::primary::callout;
 use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::Destination;
 use parking_lot::Mutex;
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::admission::callout::{CalloutCase, CalloutReplies, CalloutResult};
 
 /// How long the primary may take from the connection to its answer. The client waits five minutes for the reply to RCPT
 /// (RFC 5321 section 4.5.3.2.3), and may have a hundred recipients.
@@ -58,7 +52,10 @@ const CALLOUTS_MAX: usize = 4;
 /// One client's share of the open callouts. A client that invents names must not delay the mail of others.
 const CALLOUTS_PER_CLIENT_MAX: usize = 2;
 
-/// Questions for one client within [`CLIENT_PERIOD`], for all domains. An honest sender has fewer new recipients.
+/// How long a recipient waits for its turn while too many callouts are open. By then those have ended.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(12);
+
+/// Callouts without a yes for one client within [`CLIENT_PERIOD`], for all domains. An honest sender has fewer.
 const CLIENT_CALLOUTS_MAX: u32 = 120;
 const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 
@@ -66,23 +63,12 @@ const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 /// is made for another domain.
 const DOMAINS_MAX: usize = 1_000;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
-    Taken,
-    Unknown,
-    /// The mailbox is full. `for_now`: the primary asks to try again.
-    Full {
-        for_now: bool,
-    },
-    /// No reliable answer, and the reason.
-    Silent(String),
-}
-
 pub(super) struct RecipientVerification {
     cluster: Cluster,
     resolver: Arc<Resolver>,
     domains: Mutex<HashMap<Domain, Callouts>>,
     clients: Mutex<RateLimit<Network>>,
+    callout_ended: Notify,
 }
 
 #[derive(Default)]
@@ -93,9 +79,16 @@ struct Callouts {
 }
 
 struct Callout {
-    answer: watch::Receiver<Option<Answer>>,
+    answer: watch::Receiver<Option<CalloutResult>>,
     /// The client that caused the callout.
     client: IpAddr,
+}
+
+enum CalloutTurn {
+    Begun(watch::Receiver<Option<CalloutResult>>),
+    /// Too many callouts are open.
+    Later,
+    Never(CalloutResult),
 }
 
 impl RecipientVerification {
@@ -105,6 +98,7 @@ impl RecipientVerification {
             resolver: Arc::new(resolver),
             domains: Mutex::default(),
             clients: Mutex::default(),
+            callout_ended: Notify::new(),
         })
     }
 
@@ -115,78 +109,93 @@ impl RecipientVerification {
         address: &Address,
         domain: &Domain,
         client: IpAddr,
-    ) -> Answer {
-        let mut answer = match self.begin(address, domain, client) {
-            Ok(answer) => answer,
-            Err(why) => return Answer::Silent(why.to_owned()),
-        };
-        match answer.wait_for(Option::is_some).await {
-            Ok(answer) => answer.clone(),
-            Err(_) => None,
+    ) -> CalloutResult {
+        let deadline = Instant::now() + TURN_WAIT_MAX;
+        loop {
+            let ended = self.callout_ended.notified();
+            match self.begin(address, domain, client) {
+                CalloutTurn::Begun(mut answer) => {
+                    let answer = answer.wait_for(Option::is_some).await;
+                    return answer
+                        .ok()
+                        .and_then(|it| *it)
+                        .unwrap_or(CalloutResult::NoAnswer);
+                }
+                CalloutTurn::Never(result) => return result,
+                CalloutTurn::Later if timeout_at(deadline, ended).await.is_err() => {
+                    return CalloutResult::Limited;
+                }
+                CalloutTurn::Later => {}
+            }
         }
-        .unwrap_or_else(|| Answer::Silent("the question was abandoned".to_owned()))
     }
 
-    fn begin(
-        self: &Arc<Self>,
-        address: &Address,
-        domain: &Domain,
-        client: IpAddr,
-    ) -> Result<watch::Receiver<Option<Answer>>, &'static str> {
-        // A node that is behind might ask a former primary, and all nodes would believe the answer.
-        if self.cluster.behind_for().is_some() {
-            return Err("this server is still catching up");
-        }
-        let name = address.local().to_owned();
+    fn begin(self: &Arc<Self>, address: &Address, domain: &Domain, client: IpAddr) -> CalloutTurn {
         let mut domains = self.domains.lock();
         if domains.len() >= DOMAINS_MAX {
             domains.retain(|_, callouts| !callouts.is_unused());
         }
-        if domains.len() >= DOMAINS_MAX && !domains.contains_key(domain) {
-            return Err("too many domains are being verified");
+        // A node that is behind might ask a former primary, and all nodes would believe the answer.
+        if self.cluster.behind_for().is_some()
+            || domains.len() >= DOMAINS_MAX && !domains.contains_key(domain)
+        {
+            return CalloutTurn::Never(CalloutResult::NoAnswer);
         }
+        let name = address.local().to_owned();
         let callouts = domains.entry(domain.clone()).or_default();
         if let Some(callout) = callouts.open.get(&name) {
-            return Ok(callout.answer.clone());
+            return CalloutTurn::Begun(callout.answer.clone());
         }
-        if let Some(why) = callouts.reached_limit(client) {
-            return Err(why);
+        if callouts.is_backing_off() {
+            return CalloutTurn::Never(CalloutResult::NoAnswer);
         }
-        if !RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_CALLOUTS_MAX) {
-            return Err("too many recipients to verify from your address");
+        if !(self.clients.lock()).has_room_for(client, CLIENT_PERIOD, CLIENT_CALLOUTS_MAX) {
+            return CalloutTurn::Never(CalloutResult::Limited);
+        }
+        if !callouts.has_room(client) {
+            return CalloutTurn::Later;
         }
         let (answered, answer) = watch::channel(None);
         let callout = Callout {
             answer: answer.clone(),
             client,
         };
-        callouts.open.insert(name.clone(), callout);
+        callouts.open.insert(name, callout);
         drop(domains);
-        let verification = self.clone();
-        let address = address.clone();
-        let domain = domain.clone();
+        let (verification, address, domain) = (self.clone(), address.clone(), domain.clone());
         spawn(async move {
-            let answers = timeout(ASK_TIME_MAX, verification.callout(&address, &domain)).await;
-            let answers = answers.unwrap_or_else(|_| Err("it took too long".to_owned()));
-            let answer = match &answers {
-                Ok(answers) => verification.note(&address, &domain, answers).await,
-                Err(why) => Answer::Silent(why.clone()),
-            };
-            if let Answer::Silent(why) = &answer {
-                tracing::info!(%domain, "the primary did not say whether it has a recipient: {why}");
-            }
-            let mut domains = verification.domains.lock();
-            if let Some(callouts) = domains.get_mut(&domain) {
-                callouts.open.remove(&name);
-                callouts.failed_at = answers.is_err().then(Instant::now);
-                if callouts.is_unused() {
-                    domains.remove(&domain);
-                }
-            }
-            drop(domains);
-            answered.send_replace(Some(answer));
+            let result = verification.run(&address, &domain, client).await;
+            answered.send_replace(Some(result));
         });
-        Ok(answer)
+        CalloutTurn::Begun(answer)
+    }
+
+    async fn run(&self, address: &Address, domain: &Domain, client: IpAddr) -> CalloutResult {
+        let replies = timeout(ASK_TIME_MAX, self.callout(address, domain)).await;
+        let replies = replies.unwrap_or_else(|_| Err("it took too long".to_owned()));
+        let (result, said) = match &replies {
+            Ok(replies) => (
+                self.note(address, domain, replies).await,
+                &replies.name.reply,
+            ),
+            Err(why) => (CalloutResult::NoAnswer, why),
+        };
+        if result == CalloutResult::NoAnswer {
+            tracing::info!(%domain, "the primary did not say whether it has a recipient: {said}");
+        }
+        if !matches!(result, CalloutResult::Known { .. }) {
+            RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_CALLOUTS_MAX);
+        }
+        let mut domains = self.domains.lock();
+        if let Some(callouts) = domains.get_mut(domain) {
+            callouts.open.remove(address.local());
+            callouts.failed_at = replies.is_err().then(Instant::now);
+            if callouts.is_unused() {
+                domains.remove(domain);
+            }
+        }
+        self.callout_ended.notify_waiters();
+        result
     }
 
     /// Whether the DNS says that the host does not exist. If the DNS does not answer, the host may exist.
@@ -196,9 +205,7 @@ impl RecipientVerification {
         matches!(asked, Ok(Ok(Exchangers::NoDomain)))
     }
 
-    /// The primary's answer about the address. If the last check is too old, the primary is also asked about an
-    /// invented address, to find out whether it is a catch-all.
-    async fn callout(&self, address: &Address, domain: &Domain) -> Result<Answers, String> {
+    async fn callout(&self, address: &Address, domain: &Domain) -> Result<CalloutReplies, String> {
         let destination = Destination {
             cluster: self.cluster.clone(),
             resolver: self.resolver.clone(),
@@ -207,105 +214,52 @@ impl RecipientVerification {
             relay: None,
         };
         let mut also = None;
-        if self
-            .is_catch_all_check_due(domain)
-            .map_err(|e| e.to_string())?
-        {
+        let needs_invented_name =
+            self.read_case(address, domain, |case| case.needs_invented_name());
+        if needs_invented_name.map_err(|error| error.to_string())? {
             let invented = format!("no-such-mailbox-{:032x}@{domain}", random_id());
             also = Some(Address::parse(&invented, false).map_err(|e| e.to_string())?);
         }
         let asked = callout::ask(&destination, address.clone(), also, OPENING_WAIT_MAX);
         let (name, invented) = asked.await?;
-        Ok(Answers { name, invented })
-    }
-
-    fn is_catch_all_check_due(&self, domain: &Domain) -> Result<bool, KvError> {
-        let view = self.cluster.view();
-        let policy = query::policy(&view, domain)?;
-        Ok(query::cached_answer(&view, domain, "")?
-            .is_none_or(|known| known.at.plus(policy.yes) <= self.cluster.ledger_now()))
+        Ok(CalloutReplies { name, invented })
     }
 
     /// Records the answers in the ledger, and returns the result for the recipient.
-    async fn note(&self, address: &Address, domain: &Domain, answers: &Answers) -> Answer {
-        let is_decided = |result: &&RecipientResult| result.fate != RcptStatus::Deferred;
-        if let Some(invented) = answers.invented.as_ref().filter(is_decided) {
-            let takes = invented.fate == RcptStatus::Known;
-            self.cache_answer(domain, "", takes, &invented.reply).await;
-            // The primary accepts every address, so its answer about one means nothing.
-            if takes {
-                return Answer::Taken;
-            }
+    async fn note(
+        &self,
+        address: &Address,
+        domain: &Domain,
+        replies: &CalloutReplies,
+    ) -> CalloutResult {
+        let judged = self.read_case(address, domain, |case| case.judge(replies));
+        let (result, commands) = judged.unwrap_or_else(|error| {
+            tracing::error!("{error}");
+            (CalloutResult::NoAnswer, Vec::new())
+        });
+        for command in commands {
+            self.record(domain, command).await;
         }
-        let RecipientResult {
-            fate, about, reply, ..
-        } = &answers.name;
-        let is_full = *about == Some(Subject::Mailbox)
-            && MailboxState::from_reply(reply) == Some(MailboxState::Full);
-        match fate {
-            RcptStatus::Known => {
-                self.cache_answer(domain, address.local(), true, reply)
-                    .await;
-                Answer::Taken
-            }
-            RcptStatus::Refused if self.is_doubtful(address, domain) => Answer::Silent(format!(
-                "the primary has just come back, and may not have all its recipients yet: {reply}"
-            )),
-            RcptStatus::Refused => {
-                if is_lower_case(address.local()) {
-                    self.cache_answer(domain, address.local(), false, reply)
-                        .await;
-                }
-                Answer::Unknown
-            }
-            // The mailbox may have room again in a moment, so this is not recorded.
-            RcptStatus::Deferred if is_full => Answer::Full {
-                for_now: reply.starts_with('4'),
-            },
-            RcptStatus::Delivered | RcptStatus::Deferred => Answer::Silent(reply.clone()),
-        }
+        result
     }
 
-    /// Whether a refusal is not trusted yet. A partly restored primary might refuse recipients that it will soon have.
-    fn is_doubtful(&self, address: &Address, domain: &Domain) -> bool {
-        let view = self.cluster.view();
-        let now = self.cluster.time();
-        let doubtful = || -> Result<bool, KvError> {
-            let listing = query::recipient_status(&view, domain, address.local(), now)?;
-            let reach = query::reach(&view, domain)?;
-            let is_known = matches!(
-                listing,
-                RecipientStatus::Taken | RecipientStatus::TakenUnlessRefused
-            );
-            let probation = query::policy(&view, domain)?.probation;
-            let (health, level) = (query::health(&view, domain)?, query::level(&view)?);
-            Ok(!verification_counts(
-                probation,
-                &health,
-                reach.as_ref(),
-                is_known,
-                level,
-                now,
-            ))
-        };
-        doubtful().unwrap_or(true)
-    }
-
-    async fn cache_answer(&self, domain: &Domain, name: &str, takes: bool, reply: &str) {
-        // The ledger does not store longer names.
-        if name.len() > LOCAL_PART_BYTES_MAX || takes && mutant("yes-is-not-kept") {
-            return;
-        }
-        let command = Command::CacheAnswer {
-            domain: domain.clone(),
-            name: name.to_owned(),
+    fn read_case<T>(
+        &self,
+        address: &Address,
+        domain: &Domain,
+        read: impl FnOnce(&CalloutCase<'_>) -> Result<T, KvError>,
+    ) -> Result<T, KvError> {
+        read(&CalloutCase {
+            view: &self.cluster.view(),
+            domain,
+            local: address.local(),
             node: self.cluster.me().id,
-            takes,
-            reply: reply.to_owned(),
-        };
-        let noted = self
-            .cluster
-            .propose(command, Instant::now() + NOTE_TIME_MAX);
+            now: self.cluster.ledger_now(),
+        })
+    }
+
+    async fn record(&self, domain: &Domain, command: Command) {
+        let noted = (self.cluster).propose(command, Instant::now() + NOTE_TIME_MAX);
         match noted.await {
             Ok(holdfast_ledger::Reply::Refused(why)) => tracing::warn!(%domain, "{why}"),
             Ok(_) => {}
@@ -316,26 +270,14 @@ impl RecipientVerification {
     }
 }
 
-/// Whether the name is in lower case, as the ledger stores it.
-fn is_lower_case(name: &str) -> bool {
-    name.to_lowercase() == name
-}
-
 impl Callouts {
-    /// The limit or back-off that forbids another callout for this client now.
-    fn reached_limit(&self, client: IpAddr) -> Option<&'static str> {
-        if self.is_backing_off() {
-            return Some("the primary did not answer a moment ago");
-        }
-        if self.open.len() >= CALLOUTS_MAX {
-            return Some("the primary is being asked about others");
-        }
+    /// Whether this client may have another callout now.
+    fn has_room(&self, client: IpAddr) -> bool {
         // All addresses of a site count as one client.
         let site = |client| enclosing_networks(client).next();
         let open = self.open.values();
         let mine = open.filter(|callout| site(callout.client) == site(client));
-        (mine.count() >= CALLOUTS_PER_CLIENT_MAX)
-            .then_some("the primary is being asked about others from your address")
+        self.open.len() < CALLOUTS_MAX && mine.count() < CALLOUTS_PER_CLIENT_MAX
     }
 
     fn is_backing_off(&self) -> bool {
@@ -347,39 +289,22 @@ impl Callouts {
     }
 }
 
-/// The primary's answers about the recipient, and about an invented address.
-struct Answers {
-    name: RecipientResult,
-    invented: Option<RecipientResult>,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_no_is_learnt_of_the_spelling_that_it_was_said_of() {
-        for name in ["karl", "j\u{fc}rgen", "\"a b\"", "joe+x"] {
-            assert!(is_lower_case(name), "{name}");
-        }
-        // The last are KELVIN SIGN and a letter that grows.
-        for name in ["Karl", "J\u{dc}RGEN", "\u{212a}arl", "\u{130}"] {
-            assert!(!is_lower_case(name), "{name}");
-        }
-    }
 
     #[test]
     fn who_makes_names_up_leaves_room_for_the_questions_of_others() {
         let mut callouts = Callouts::default();
         let mut ask = |name: &str, client: &str| {
             let client = client.parse().unwrap();
-            let refused = callouts.reached_limit(client);
-            if refused.is_none() {
+            let has_room = callouts.has_room(client);
+            if has_room {
                 let (_, answer) = watch::channel(None);
                 let callout = Callout { answer, client };
                 callouts.open.insert(name.to_owned(), callout);
             }
-            refused.is_none()
+            has_room
         };
         assert!(ask("1", "2001:db8::1") && ask("2", "2001:db8:0:1::1"));
         assert!(!ask("3", "2001:db8:0:2::1"), "the same site");

@@ -73,7 +73,7 @@ pub use batch::Batch;
 pub use command::values::Values;
 pub use command::{Command, Repeat};
 pub use customers::allowance::mailing;
-pub use customers::audit::apply::MAILBOX_OWNER;
+pub use customers::audit::apply::{CLUSTER, MAILBOX_OWNER};
 pub use customers::audit::{AccountAct, Act};
 pub use customers::brand::{BRAND_BYTES_MAX, Brand, LOGO_BYTES_MAX};
 pub use customers::order::{CANCELLATION_TIME, ORDER_TIME, Order, REFERENCE_BYTES_MAX, Terms};

@@ -248,6 +248,7 @@ refusals! {
     TooManyOperatorTokens: "there are 100 operators' tokens" unchanged "remove one first";
     Paused:
         "delivery for the domain is paused; its mail stays queued; end the pause first";
+    Moved: "the domain's first MX has changed; its mail stays queued until its primary is confirmed or changed";
     ServerIsFixed: "only the provider can change the server of this domain" unchanged;
     NoTrustedFactor: "this needs a new code of a second factor that the account has had for seven days"
         unchanged "wait, or ask the provider";

@@ -310,6 +310,7 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
             verdict: AttemptStatus::Refused,
             reply,
             is_by_filter: false,
+            is_client_named: false,
         }];
         world.enter(Command::Settle {
             domain: noisy(),
@@ -361,6 +362,7 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
             verdict: AttemptStatus::Delivered,
             reply: "250 ok".to_owned(),
             is_by_filter: false,
+            is_client_named: false,
         }];
         world.enter(Command::Settle {
             domain: noisy(),

@@ -39,10 +39,19 @@ impl RateLimit<Network> {
             .client_at(address, Instant::now(), period, max)
     }
 
+    /// Whether [`Self::client_within`] would count the client.
+    pub fn has_room_for(&self, address: IpAddr, period: Duration, max: u32) -> bool {
+        self.has_room_at(address, Instant::now(), period, max)
+    }
+
+    fn has_room_at(&self, address: IpAddr, now: Instant, period: Duration, max: u32) -> bool {
+        let has_room = |(network, factor)| self.count(&network, now, period) < max * factor;
+        enclosing_networks(address).all(has_room)
+    }
+
     fn client_at(&mut self, address: IpAddr, now: Instant, period: Duration, max: u32) -> bool {
         // A refused client does not count. Otherwise one busy host would use up the limit of its neighbours.
-        let has_room = |(network, factor)| self.count(&network, now, period) < max * factor;
-        if !enclosing_networks(address).all(has_room) {
+        if !self.has_room_at(address, now, period, max) {
             return false;
         }
         for (network, _) in enclosing_networks(address) {

@@ -69,6 +69,10 @@ pub enum NotStarted {
     NotAllowed,
     #[error("delivery is paused, and the mail stays queued; end the pause first")]
     Paused,
+    #[error(
+        "the domain's first MX has changed; the mail stays queued until its primary is confirmed or changed"
+    )]
+    Moved,
     #[error("{0}")]
     Unable(String),
 }
@@ -147,6 +151,7 @@ impl PickupRequests {
                 .stop()
             {
                 Some(Stop::Paused(_)) => return Err(NotStarted::Paused),
+                Some(Stop::Moved { .. }) => return Err(NotStarted::Moved),
                 None => {}
             }
             let (is_empty, counted) = counted(cluster, &domain).map_err(|error| unable(&error))?;
@@ -170,6 +175,7 @@ impl PickupRequests {
                 // The domain was removed a moment ago, and had no queued mail.
                 Ok(Reply::Refused(Refusal::UnknownDomain)) => Ok(Pending::Known(0)),
                 Ok(Reply::Refused(Refusal::Paused)) => Err(NotStarted::Paused),
+                Ok(Reply::Refused(Refusal::Moved)) => Err(NotStarted::Moved),
                 Ok(other) => {
                     RateLimit::forget(&self.domains, &counted);
                     Err(NotStarted::Unable(format!("unexpected: {other:?}")))

@@ -168,6 +168,7 @@ async fn start_inbound(replica: Replica) -> SocketAddr {
     let clients = ClientSettings::read(&config, None).unwrap();
     let options = LiveSettings::new(&config, &cluster, clients).inbound;
     let dependencies = inbound::Dependencies {
+        has_zones: true,
         cluster,
         pickup_requests: Arc::default(),
         resolver: Resolver::new(&[], Memory::None).unwrap(),

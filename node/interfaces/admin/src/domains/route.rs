@@ -27,26 +27,32 @@ pub(crate) async fn set(call: &Call, request: wire::RouteSetRequest) -> Result<w
     })
 }
 
-const TLS: [(RouteTls, &str); 3] = [
+const TLS: [(RouteTls, &str); 4] = [
+    (RouteTls::Auto, "auto"),
     (RouteTls::Opportunistic, "opportunistic"),
     (RouteTls::Required, "required"),
     (RouteTls::Verified, "verified"),
 ];
 
-const CLIENT_INFO: [(ClientInfo, &str); 3] = [
-    (ClientInfo::None, "none"),
+const CLIENT_INFO: [(ClientInfo, &str); 4] = [
+    (ClientInfo::Auto, "auto"),
+    (ClientInfo::Never, "none"),
     (ClientInfo::Xclient, "xclient"),
     (ClientInfo::Proxy, "proxy"),
 ];
 
-fn value_of<T: Copy>(table: [(T, &str); 3], word: &str) -> Result<T, Error> {
-    let [first, second, third] = table.map(|(_, name)| name);
-    let unknown = || Error::wrong(format!("{word:?} is not {first}, {second} or {third}"));
+fn value_of<T: Copy>(table: [(T, &str); 4], word: &str) -> Result<T, Error> {
+    let [first, second, third, fourth] = table.map(|(_, name)| name);
+    let unknown = || {
+        Error::wrong(format!(
+            "{word:?} is not {first}, {second}, {third} or {fourth}"
+        ))
+    };
     let row = table.iter().find(|(_, name)| *name == word);
     Ok(row.ok_or_else(unknown)?.0)
 }
 
-fn word_of<T: PartialEq>(table: [(T, &str); 3], value: &T) -> String {
+fn word_of<T: PartialEq>(table: [(T, &str); 4], value: &T) -> String {
     let row = table.iter().find(|(other, _)| other == value);
     row.map_or("", |(_, name)| name).to_owned()
 }

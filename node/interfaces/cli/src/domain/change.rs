@@ -7,7 +7,6 @@ use holdfast_admin_proto::{
     Domain as Shown, DomainAndRouteSetRequest, DomainSetRequest, RouteSetRequest, Shortened,
 };
 use holdfast_mail::address::to_unicode;
-use holdfast_operations::domains::settings::{defers_unlisted, together};
 use holdfast_operations::domains::state::quota::Limit;
 use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
@@ -23,9 +22,10 @@ use crate::output::{self, Output};
 pub(crate) struct NewDomain {
     /// The domain
     pub(crate) name: String,
-    /// Where its mail is delivered; `mx`: to the hosts that its MX records list before ours
+    /// Where its mail is delivered; `mx`: to the hosts that its MX records list before ours [unless set: mx; a first MX
+    /// needs a host]
     #[arg(long, value_name = "HOST[:PORT]")]
-    pub(crate) primary: String,
+    pub(crate) primary: Option<String>,
     #[command(flatten)]
     pub(crate) settings: Settings<false>,
     #[command(flatten)]
@@ -107,7 +107,7 @@ pub(super) async fn add(
 ) -> Result<(), Failure> {
     let asked = DomainChange {
         name: asked.name,
-        primary: Some(asked.primary),
+        primary: asked.primary,
         settings: asked.settings,
         subscription: asked.subscription,
         expire_now: asked.expire_now,
@@ -298,11 +298,6 @@ async fn set_and_print(
     output.warn(Limit::Quota.warning(asked.settings.0.quota_bytes));
     if !domain.warning.is_empty() {
         eprintln!("warning: {}", output::plain(&domain.warning));
-    }
-    let own = before.as_ref().and_then(|it| it.own).unwrap_or_default();
-    let after = together([own, asked.settings.0]);
-    if asked.settings.0.listed_only == Some(true) && !defers_unlisted(&after) {
-        eprintln!("warning: {}", super::recipients::LACKS_GROUPS);
     }
     if output.is_json() && asked.dry_run {
         let mut value = dry_run_json(&domain, asked);

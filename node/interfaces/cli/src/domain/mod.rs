@@ -257,7 +257,7 @@ const RECIPIENTS: &str = r#"Examples:
   holdfast domain recipients example.org --add joe,ann
   holdfast domain recipients example.org --clear --import users.csv --dry-run   # see what would change
   holdfast domain recipients example.org --clear --import users.csv
-  holdfast domain set example.org --recipients listed --unlisted defer   # from now on only theirs
+  holdfast domain set example.org --recipients listed   # from now on only theirs
   holdfast domain recipients example.org --lost   # after a list has lost most of its names"#;
 
 const ROUTE: &str = r#"Examples:

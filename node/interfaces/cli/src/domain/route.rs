@@ -21,8 +21,9 @@ pub(crate) struct Route {
     /// The protocol that the primary speaks
     #[arg(long, value_enum)]
     pub(crate) protocol: Option<Protocol>,
-    /// `opportunistic` uses TLS if the primary offers it. `required` sends no mail without TLS. `verified` also
-    /// needs a certificate that is valid for the host's name
+    /// `auto` obeys the domain's MTA-STS and DANE if the primary is one of its MX hosts, and is otherwise like
+    /// `opportunistic`, which uses TLS if the primary offers it. `required` sends no mail without TLS. `verified` also
+    /// needs a certificate that is valid for the host's name [unless set: auto]
     #[arg(long, value_enum, value_name = "WHEN")]
     pub(crate) tls: Option<Tls>,
     /// Log in at the primary with this name; TLS must be `required` or `verified`
@@ -45,7 +46,8 @@ pub(crate) struct Route {
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) hosts: Option<Hosts>,
     /// Tell the primary which client sent a message, so that it can check the sender itself: by Postfix's
-    /// XCLIENT command, by the PROXY protocol (version 2), or not [unless set: none]
+    /// XCLIENT command, by the PROXY protocol (version 2), or not; `auto` uses XCLIENT if the primary offers it
+    /// [unless set: auto]
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) tell_client: Option<TellClient>,
     /// Present the cluster's certificate if the primary asks for one; one from a public authority may no longer
@@ -72,6 +74,7 @@ pub(crate) enum Protocol {
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(crate) enum Tls {
+    Auto,
     Opportunistic,
     Required,
     Verified,
@@ -86,6 +89,7 @@ pub(crate) enum Hosts {
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(crate) enum TellClient {
+    Auto,
     None,
     Xclient,
     Proxy,
@@ -233,7 +237,7 @@ pub(crate) fn as_json(route: &Shown) -> Value {
         "pin": output::non_empty(&route.key),
         "hosts": if route.direct { "direct" } else { "refuse" },
         "tell_client": match route.client.as_str() {
-            "" => "none",
+            "" => "auto",
             client => client,
         },
         "client_certificate": route.certificate,
@@ -249,6 +253,7 @@ fn lines(route: &Shown) -> Vec<String> {
     };
     let protocol = if route.lmtp { "LMTP" } else { "SMTP" };
     let tls = match (route.tls.as_str(), route.key.as_str()) {
+        ("auto", _) => "over TLS where it is offered or the domain's zone demands it".to_owned(),
         ("opportunistic", _) => "over TLS where it is offered".to_owned(),
         (_, key) if !key.is_empty() => format!("only over TLS, to the key {key}"),
         ("required", _) => "only over TLS, whatever the certificate".to_owned(),
@@ -265,6 +270,9 @@ fn lines(route: &Shown) -> Vec<String> {
         );
     }
     match route.client.as_str() {
+        "auto" => lines.push(
+            "The primary learns which client sent a message if it offers XCLIENT.".to_owned(),
+        ),
         "xclient" => {
             lines.push("The primary learns which client sent a message (XCLIENT).".to_owned())
         }

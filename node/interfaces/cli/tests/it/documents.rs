@@ -31,7 +31,7 @@ fn named(text: &str) -> std::collections::BTreeSet<String> {
 fn every_series_that_dashboards_and_alerts_name_is_exported() {
     let node = Alone::start("series");
     // A node that answers on port 25 has registered all metrics.
-    assert!(node.refused().starts_with("550 "));
+    assert!(node.refused().starts_with("454 "));
     let page = node.get("/metrics");
     let exported = series(&page);
     for file in [

@@ -321,9 +321,15 @@ fn occasion(kind: EventKind) -> (&'static str, &'static str) {
         EventKind::Unprotected => domain(
             "The domain's MX records no longer list the nodes, or the nodes have no disk space for its mail.",
         ),
-        EventKind::ServerMoved => {
-            domain("The first MX was the primary, and is now another server.")
-        }
+        EventKind::ServerMoved => domain(
+            "The first MX was the primary, and is now another server. Queued mail waits for an operator.",
+        ),
+        EventKind::FirstMxChanged => domain(
+            "A first MX that was not the primary, such as a filtering service, has been replaced.",
+        ),
+        EventKind::DomainSkipped => domain(
+            "A feed has not added a domain whose MX records list a node, because its first MX is another server. Only operators get it.",
+        ),
         EventKind::Protected => domain("The domain is protected again."),
         EventKind::Test | EventKind::Unspecified => domain("Someone has asked for a test."),
         EventKind::Confirm => domain("A new mailbox gets its code for `notify confirm`."),

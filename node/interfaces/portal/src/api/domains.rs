@@ -263,7 +263,9 @@ pub(super) async fn deliver(
         Err(why @ NotStarted::TooOften) => {
             return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, why.to_string()));
         }
-        Err(why @ NotStarted::Paused) => return Err(Problem::Wrong(why.to_string()).into()),
+        Err(why @ (NotStarted::Paused | NotStarted::Moved)) => {
+            return Err(Problem::Wrong(why.to_string()).into());
+        }
         Err(why) => return Err(Problem::unavailable(why).into()),
     };
     let queued = query::pending(&portal.cluster.view(), &domain)?;

@@ -214,7 +214,8 @@ fn queue(view: &dyn KvRead, of: &DomainStatus) -> Result<Queue, KvError> {
     let is_fetched = policy.signed_in_only || policy.atrn && (down.is_some() || of.tries > 0);
     let why = match down {
         _ if of.waiting == 0 && of.refused == 0 => "The mail is on hold or deleted.".to_owned(),
-        _ if policy.stop.is_some() => "Delivery is paused.".to_owned(),
+        _ if policy.pause().is_some() => "Delivery is paused.".to_owned(),
+        _ if policy.stop.is_some() => "The first MX is now another server.".to_owned(),
         _ if is_fetched => "The mail waits until the customer fetches it.".to_owned(),
         Some(reach) => format!("The server {}.", why_down(reach.how)),
         None if of.tries > 0 => "The server cannot be reached.".to_owned(),

@@ -52,7 +52,9 @@ pub(crate) async fn post(
     let done = match started {
         Ok(_) => format!("tried={}", asked.0),
         Err(NotStarted::TooOften) => "done=often".to_owned(),
-        Err(why @ NotStarted::Paused) => return Err(Problem::Wrong(why.to_string())),
+        Err(why @ (NotStarted::Paused | NotStarted::Moved)) => {
+            return Err(Problem::Wrong(why.to_string()));
+        }
         Err(why) => return Err(Problem::unavailable(why)),
     };
     let name = record.name.own_name();

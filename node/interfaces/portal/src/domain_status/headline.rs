@@ -10,7 +10,6 @@ use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_operations::domains::explain::demand_fix;
 use holdfast_operations::domains::state::{Audience, Colour, Kind, Problem};
 use holdfast_operations::mail_search::Tally;
-use holdfast_transport::primary::health;
 
 use super::other_problems::{self, Remark};
 use crate::Portal;
@@ -428,6 +427,9 @@ fn queued_text(domain: &Domain, status: &DomainStatus) -> String {
         .map_or(Duration::ZERO, |at| status.now.since(at));
     let then = match &status.receiving_at {
         _ if policy.pause().is_some() => "The mail is delivered when the pause ends.".to_owned(),
+        _ if policy.stop.is_some() => {
+            "The mail is delivered when your provider has named the right server.".to_owned()
+        }
         _ if !policy.signed_in_only => next_try(status),
         Some(_) if policy.at_host => format!("The mail is being delivered to {primary}."),
         Some(address) => format!("The mail is being delivered to {address}."),
@@ -477,6 +479,9 @@ fn new_mail_text(status: &DomainStatus) -> String {
         Some(holdfast_ledger::Stop::Paused(_)) => {
             return "New mail is queued until the pause ends.".to_owned();
         }
+        Some(holdfast_ledger::Stop::Moved { .. }) => {
+            return "New mail is queued until your provider has named the right server.".to_owned();
+        }
         None if policy.signed_in_only => {
             return "New mail is queued until you receive it.".to_owned();
         }
@@ -494,7 +499,7 @@ fn new_mail_text(status: &DomainStatus) -> String {
         None if policy.while_up == WhileUp::Pass => {
             "Your server is up. Senders who connect here are passed through to it.".to_owned()
         }
-        None if health::defers_senders(policy, reach, status.now) => {
+        None if status.defers_senders => {
             "Your server is up, so senders who connect here are asked to use it. If a sender keeps retrying, its \
              mail is accepted, and passed on at once."
                 .to_owned()

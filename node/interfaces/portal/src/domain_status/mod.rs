@@ -19,6 +19,7 @@ use holdfast_mail::{Domain, Timestamp, Unreached};
 use holdfast_operations::domains::explain;
 use holdfast_operations::domains::state::{DomainState, Kind, States, quota};
 use holdfast_operations::mail_search::{self, Tally};
+use holdfast_transport::primary::better_host;
 
 use super::Portal;
 use grace::Grace;
@@ -34,6 +35,8 @@ pub(super) struct DomainStatus {
     pub(super) primary: String,
     /// The domain's MX records name the primary.
     pub(super) by_mx: bool,
+    /// Senders are deferred while the first MX answers.
+    pub(super) defers_senders: bool,
     /// A list of recipients decides who gets mail.
     pub(super) has_list: bool,
     pub(super) tally: Tally,
@@ -133,6 +136,7 @@ impl DomainStatus {
             state: States::new(&view, &portal.cluster.service(), now).for_domain(domain)?,
             primary: explain::destination(&view, record)?,
             by_mx: query::route(&view, domain)?.by_mx,
+            defers_senders: better_host::is_expected(&view, domain, &policy)?,
             has_list: policy.listed_only && !query::recipients(&view, domain, None, 1)?.is_empty(),
             tally: tally(portal, &view, domain)?,
             quota_usage: query::quota_used(&view, domain)?,

@@ -139,7 +139,7 @@ async fn show(
         entries,
         next: next.map(|seq| seq.0),
         is_down,
-        is_paused: query::policy(&view, &visitor.domain)?.stop.is_some(),
+        is_paused: query::policy(&view, &visitor.domain)?.pause().is_some(),
         late: sent::late(&view, visitor, now())?,
         has_failed_blind_copy,
         has_issuer: visitor.key.issuer.is_some(),

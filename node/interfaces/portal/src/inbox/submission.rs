@@ -254,9 +254,10 @@ async fn rejection(
     if !is_listed && query::defers_unlisted(&view, &domain, now())? {
         return Ok(Some("it is not in its domain's list of recipients"));
     }
-    let is_known = !names_another_host(to)
-        && is_listed
-        && query::recipient_status(&view, &domain, to.local(), now())? != RecipientStatus::Refused;
+    // As at port 25, a cached refusal counts only with `--unlisted reject`.
+    let is_refused = !query::policy(&view, &domain)?.defer_unlisted
+        && query::recipient_status(&view, &domain, to.local(), now())? == RecipientStatus::Refused;
+    let is_known = !names_another_host(to) && is_listed && !is_refused;
     if !is_known {
         return Ok(Some("there is no such mailbox"));
     }

@@ -58,6 +58,7 @@ async fn deliver(replica: Replica, history: Shared) {
                     verdict: AttemptStatus::Delivered,
                     reply: "250 2.0.0 taken".into(),
                     is_by_filter: false,
+                    is_client_named: false,
                 });
             }
             if outcomes.is_empty() {

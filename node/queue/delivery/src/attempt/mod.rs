@@ -90,6 +90,8 @@ pub(super) struct Attempt {
     pub(super) asked: bool,
     /// The primary got some of the content.
     pub(super) is_begun: bool,
+    /// The primary knew the original client.
+    pub(super) is_client_named: bool,
 }
 
 impl Attempt {
@@ -168,6 +170,7 @@ impl Attempt {
             failpoint::reach("delivered");
             if connection.has_named_client() {
                 original_client::judge(&mut outcome);
+                attempt.is_client_named = true;
             }
             if outcome.is_untried {
                 // The session ended first, as at MAILMAX (RFC 9422). The next session takes the message.
@@ -347,6 +350,8 @@ impl Attempt {
             is_by_filter: level >= ANSWER_LOG
                 && result.is_for_content
                 && is_by_filter(&result.reply),
+            is_client_named: self.is_client_named
+                && level >= holdfast_ledger::level::EXPLICIT_CHOICES,
             reply: result.reply,
         };
         self.results.into_iter().map(outcome).collect()

@@ -177,6 +177,7 @@ impl DeliveryConnection {
                     },
                     reply: reply.clone(),
                     is_by_filter: false,
+                    is_client_named: false,
                 };
                 let progress = Progress {
                     answered: job.entry.pending.clone(),

@@ -52,6 +52,7 @@ impl Session {
             client: needs.client.as_ref(),
             avoid_tls: needs.avoid_tls,
             tried: &needs.tried,
+            reads_zone: true,
         }));
         loop {
             let changed = state.work.notified();

@@ -286,6 +286,7 @@ mod tests {
                     verdict: AttemptStatus::Deferred,
                     reply: "4".repeat(REPLY_TEXT_BYTES_MAX),
                     is_by_filter: false,
+                    is_client_named: false,
                 })
                 .collect(),
             after: After::Done,

@@ -424,6 +424,7 @@ mod tests {
             connection_failed: false,
             asked,
             is_untried: false,
+            is_sender_accepted: false,
         }
     }
 

@@ -29,6 +29,7 @@ pub(crate) fn row(seq: u64, to: &[u32]) -> QueueEntry {
         discard_at: None,
         kept_until: None,
         was_refused: false,
+        was_client_named: false,
         is_redelivered: false,
         first_answered_at: None,
         first_codes: String::new(),

@@ -3,7 +3,6 @@
 //! This does not go through the Raft log, because it decides nothing about queued mail. If a report is lost, the count
 //! is sent again with the sender's next try.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,12 +74,7 @@ pub(crate) async fn share(cluster: &Cluster, unreported: &[DeferredTry]) {
 
 fn to_wire(shared: &DeferredTry) -> wire::Knock {
     wire::Knock {
-        network: match shared.sender {
-            Sender::Network(IpAddr::V4(ip)) => ip.octets().to_vec(),
-            Sender::Network(IpAddr::V6(ip)) => ip.octets().to_vec(),
-            Sender::Envelope(hash) => hash.to_vec(),
-        }
-        .into(),
+        network: shared.sender.0.to_vec().into(),
         domain: shared.domain.to_string(),
         tries: shared.tries,
         span_ms: u64::try_from(shared.span.as_millis()).unwrap_or(u64::MAX),
@@ -88,14 +82,8 @@ fn to_wire(shared: &DeferredTry) -> wire::Knock {
 }
 
 fn from_wire(shared: wire::Knock) -> Option<DeferredTry> {
-    let bytes = &shared.network[..];
-    let sender = match bytes.len() {
-        4 => Sender::Network(<[u8; 4]>::try_from(bytes).ok()?.into()),
-        16 => Sender::Network(<[u8; 16]>::try_from(bytes).ok()?.into()),
-        _ => Sender::Envelope(bytes.try_into().ok()?),
-    };
     Some(DeferredTry {
-        sender,
+        sender: Sender(shared.network[..].try_into().ok()?),
         domain: Domain::from_stored(&shared.domain).ok()?,
         tries: shared.tries,
         span: Duration::from_millis(shared.span_ms),
@@ -108,18 +96,15 @@ mod tests {
 
     #[test]
     fn what_is_told_is_what_is_heard() {
-        let networks = ["192.0.2.0", "2001:db8::"].map(|it| Sender::Network(it.parse().unwrap()));
-        for sender in networks.into_iter().chain([Sender::Envelope([7; 8])]) {
-            let shared = DeferredTry {
-                sender,
-                domain: Domain::parse("a.example").unwrap(),
-                tries: 2,
-                span: Duration::from_secs(300),
-            };
-            assert_eq!(from_wire(to_wire(&shared)), Some(shared.clone()));
-            let mut wrong = to_wire(&shared);
-            wrong.network = vec![1, 2, 3].into();
-            assert_eq!(from_wire(wrong), None);
-        }
+        let shared = DeferredTry {
+            sender: Sender([7; 8]),
+            domain: Domain::parse("a.example").unwrap(),
+            tries: 2,
+            span: Duration::from_secs(300),
+        };
+        assert_eq!(from_wire(to_wire(&shared)), Some(shared.clone()));
+        let mut wrong = to_wire(&shared);
+        wrong.network = vec![192, 0, 2, 0].into();
+        assert_eq!(from_wire(wrong), None);
     }
 }

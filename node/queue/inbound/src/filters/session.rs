@@ -48,12 +48,7 @@ enum Treatment {
 
 impl Treatment {
     fn choose(policy: &Policy, reach: Option<&Reach>, now: Timestamp) -> Self {
-        // Senders can go to the primary under the same conditions as with `--while-up defer`.
-        let deferring = Policy {
-            while_up: WhileUp::Defer,
-            ..*policy
-        };
-        let is_up = reach.is_some_and(|reach| health::defers_senders(&deferring, reach, now));
+        let is_up = reach.is_some_and(|reach| health::is_surely_up(policy, reach, now));
         let is_down = reach.is_some_and(|reach| reach.down.is_some());
         match policy.filter {
             Filter::Off => Self::Unfiltered,

@@ -394,6 +394,7 @@ mod tests {
             connection_failed: false,
             asked: true,
             is_untried: false,
+            is_sender_accepted: false,
         }
     }
 

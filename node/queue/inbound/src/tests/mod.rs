@@ -157,6 +157,7 @@ fn dependencies(cluster: &Cluster, name_servers: &[SocketAddr]) -> Dependencies 
         cluster: cluster.clone(),
         pickup_requests: Arc::default(),
         resolver: Resolver::new(name_servers, Memory::Kept).unwrap(),
+        has_zones: name_servers != [NO_NAME_SERVER.parse().unwrap()],
         logins: None,
         metrics: Metrics::default(),
     }

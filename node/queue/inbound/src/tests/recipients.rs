@@ -22,7 +22,7 @@ async fn no_address_makes_this_server_relay_mail() {
         "<a@mx.holdfast.example>",
     ] {
         let reply = client.ask(&format!("RCPT TO:{recipient}")).await;
-        assert!(reply.starts_with("550 5."), "{recipient}: {reply}");
+        assert!(reply.starts_with("454 4.7.1 "), "{recipient}: {reply}");
     }
     // The primary may trust this server, and would relay such mail.
     for recipient in [
@@ -65,7 +65,7 @@ async fn a_cluster_without_domains_rejects_no_mail_for_good() {
     let mut client = node.client().await;
     client.ask("MAIL FROM:<joe@sender.example>").await;
     client
-        .expect("RCPT TO:<a@customer.example>", "451 4.")
+        .expect("RCPT TO:<a@customer.example>", "454 4.")
         .await;
     drop(client);
     node.close().await;
@@ -78,6 +78,7 @@ async fn a_new_recipient_is_not_rejected_while_the_list_is_imported() {
     let names = |name: &str| vec![name.to_owned()];
     let change = PolicyChange {
         listed_only: Some(true),
+        defer_unlisted: Some(false),
         ..PolicyChange::default()
     };
     node.set_policy("foo.example", change).await;
@@ -246,6 +247,7 @@ async fn a_primary_is_asked_once_about_a_recipient_and_known_ones_are_taken_when
     let verify = |yes_ms: u64| PolicyChange {
         verify: Some(true),
         yes_ms: Some(yes_ms),
+        defer_unlisted: Some(false),
         probation_ms: Some(0),
         ..PolicyChange::default()
     };
@@ -312,40 +314,164 @@ async fn what_a_primary_says_of_one_spelling_is_no_word_about_another() {
 }
 
 #[tokio::test]
-async fn a_message_that_no_domain_could_ever_take_is_rejected_at_mail() {
+async fn a_message_that_is_larger_than_the_quota_is_rejected_for_good_only_by_choice() {
     let node = TestNode::open().await;
-    let quota = |bytes: u64| PolicyChange {
-        quota_bytes: Some(bytes),
+    let mut client = node.client().await;
+    for (full_for_good, answer) in [(None, "452 4.2.2"), (Some(true), "552 5.2.2")] {
+        let quota = PolicyChange {
+            quota_bytes: Some(1_000),
+            full_for_good,
+            ..PolicyChange::default()
+        };
+        node.set_policy("foo.example", quota).await;
+        client
+            .expect("MAIL FROM:<a@b.example> SIZE=1001", "250")
+            .await;
+        client.expect_rcpt("joe", answer).await;
+        client.ask("RSET").await;
+        let unannounced = format!("{}\r\n", "x".repeat(500)).repeat(3);
+        let reply = client.send(&["joe@foo.example"], &unannounced).await;
+        assert!(reply.starts_with(answer), "{reply}");
+    }
+    drop(client);
+    node.close().await;
+}
+
+/// The zone is not known here, so the node accepts mail while the primary answers.
+#[tokio::test]
+async fn by_default_only_the_primary_says_that_a_recipient_does_not_exist() {
+    let node = TestNode::open().await;
+    let (port, _) = scripted_primary(&[
+        ("<joe@", "250 ok"),
+        ("<new@", "250 ok"),
+        ("<grey@", "450 4.2.0 later"),
+        (
+            "<vague@",
+            "550 5.4.1 Recipient address rejected: Access denied",
+        ),
+        ("<blocked@", "554 5.7.1 Client host blocked"),
+    ])
+    .await;
+    node.set_primary("foo.example", port).await;
+    let mut client = node.client().await;
+    client.expect("MAIL FROM:<a@b.example>", "250").await;
+    let mut codes = async |names: &str| {
+        let mut codes = Vec::new();
+        for name in names.split(' ') {
+            codes.push(client.ask(&format!("RCPT TO:<{name}@foo.example>")).await[..3].to_owned());
+        }
+        codes.join(" ")
+    };
+    // The primary has just changed. A vague refusal counts once it has confirmed another name.
+    assert_eq!(
+        codes("vague ghost joe vague grey blocked").await,
+        "250 451 250 451 250 250"
+    );
+    let set = async |change| node.set_policy("foo.example", change).await;
+    set(PolicyChange {
+        probation_ms: Some(0),
+        ..PolicyChange::default()
+    })
+    .await;
+    assert_eq!(codes("ghost vague").await, "550 451");
+
+    node.propose(Command::SetRecipients {
+        domain: domain("foo.example"),
+        add: vec!["listed".to_owned()],
+        remove: Vec::new(),
+        clear: false,
+    })
+    .await;
+    let listed = |listed_only| PolicyChange {
+        listed_only: Some(listed_only),
         ..PolicyChange::default()
     };
-    let mut client = node.client().await;
-    let mut mail = async |size: u64| {
-        let command = format!("MAIL FROM:<a@b.example> SIZE={size}");
-        let reply = client.ask(&command).await;
-        client.ask("RSET").await;
-        reply
+    set(listed(true)).await;
+    assert_eq!(codes("listed new ghost grey").await, "250 250 550 451");
+    node.observe(Some("refused")).await;
+    assert_eq!(codes("listed ghost").await, "250 451");
+    node.observe(None).await;
+    set(listed(false)).await;
+    assert_eq!(
+        codes("ghost").await,
+        "250",
+        "`--recipients any` is a choice"
+    );
+    drop(client);
+    node.close().await;
+}
+
+#[tokio::test]
+async fn a_catch_all_admits_no_unlisted_name() {
+    let node = TestNode::open().await;
+    let (port, asked) = scripted_primary(&[("@", "250 ok")]).await;
+    node.set_primary("foo.example", port).await;
+    node.propose(Command::SetRecipients {
+        domain: domain("foo.example"),
+        add: vec!["joe".to_owned()],
+        remove: Vec::new(),
+        clear: false,
+    })
+    .await;
+    let change = PolicyChange {
+        listed_only: Some(true),
+        ..PolicyChange::default()
     };
-    assert!(mail(3_000).await.starts_with("250"), "there is no quota");
-    node.set_policy("foo.example", quota(1_000)).await;
-    assert!(mail(1_000).await.starts_with("250"), "it may have room");
-    assert!(mail(1_001).await.starts_with("552 5.3.4"));
-
-    // The recipient is not known yet.
-    node.configure("large.example").await;
-    node.set_policy("large.example", quota(2_000)).await;
-    assert!(mail(2_000).await.starts_with("250"), "it may be for them");
-    assert!(mail(2_001).await.starts_with("552 5.3.4"));
-
-    // More domains than the node checks at MAIL.
-    for number in 0..63 {
-        let name = format!("d{number}.example");
-        node.configure(&name).await;
-        node.set_policy(&name, quota(1_000)).await;
+    node.set_policy("foo.example", change).await;
+    let mut client = node.client().await;
+    client.expect("MAIL FROM:<a@b.example>", "250").await;
+    for (name, answer) in [("joe", "250"), ("ann", "451 4.1.1"), ("eve", "451 4.1.1")] {
+        client.expect_rcpt(name, answer).await;
     }
-    assert!(mail(2_001).await.starts_with("250"), "nothing is said yet");
-    let command = "MAIL FROM:<a@b.example> SIZE=2001";
-    client.expect(command, "250").await;
-    client.expect_rcpt("joe", "552 5.2.2").await;
+    assert_eq!(asked.load(Ordering::Relaxed), 2);
+    drop(client);
+    node.close().await;
+}
+
+#[tokio::test]
+async fn a_cached_no_rejects_nothing_after_the_primary_has_stopped() {
+    let node = TestNode::open().await;
+    node.propose(Command::CacheAnswer {
+        domain: domain("foo.example"),
+        name: "ghost".to_owned(),
+        node: NodeId(1),
+        takes: false,
+        reply: "550 5.1.1 no such user".to_owned(),
+    })
+    .await;
+    let mut client = node.client().await;
+    client.expect("MAIL FROM:<a@b.example>", "250").await;
+    for (verify, defer_unlisted, answer) in [
+        (None, None, "250"),
+        (Some(true), None, "451"),
+        (None, Some(false), "550"),
+    ] {
+        let change = PolicyChange {
+            verify,
+            defer_unlisted,
+            ..PolicyChange::default()
+        };
+        node.set_policy("foo.example", change).await;
+        client.expect_rcpt("ghost", answer).await;
+    }
+    drop(client);
+    node.close().await;
+}
+
+#[tokio::test]
+async fn a_dictionary_attack_gets_no_name_in_and_is_no_flood_at_the_primary() {
+    let node = TestNode::open().await;
+    let (port, asked) = scripted_primary(&[]).await;
+    node.set_primary("foo.example", port).await;
+    let mut client = node.client().await;
+    for number in 0..150 {
+        if number % 10 == 0 {
+            client = node.client().await;
+            client.expect("MAIL FROM:<a@b.example>", "250").await;
+        }
+        client.expect_rcpt(&format!("x{number}"), "451").await;
+    }
+    assert_eq!(asked.load(Ordering::Relaxed), 121);
     drop(client);
     node.close().await;
 }

@@ -5,6 +5,7 @@
 //! | `mod.rs` | MAIL; the others are handed on |
 //! | `arrival.rs` | EHLO: is the session counted? |
 //! | `recipient.rs` | RCPT: who gets mail here |
+//! | `admission.rs` | RCPT: does the sender go to a better host, and does the recipient exist? |
 //! | `content.rs` | DATA and BDAT: the content is stored while it arrives |
 //! | `sender.rs` | the end of the content: is the sender forged? |
 //! | `filters.rs` | RCPT and the end of the content: is it spam? |
@@ -19,6 +20,7 @@
 
 mod acceptance;
 mod account;
+mod admission;
 mod arrival;
 mod client_name;
 mod content;
@@ -37,11 +39,9 @@ use std::time::Duration;
 
 use holdfast_cluster::acceptor::Receipt;
 use holdfast_cluster_proto::TraceEvent;
-use holdfast_ledger::WhileUp;
 use holdfast_ledger::customers::account::Account;
-use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::ip::ip_scope::is_public;
-use holdfast_mail::{MessageId, Recipient};
+use holdfast_mail::{Domain, MessageId, Recipient};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Mail;
 use holdfast_smtp::server::{Named, Question, Session};
@@ -50,6 +50,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Options, Shared, etrn};
+use crate::admission::DeferralBypass;
 use crate::filters::session::SessionFilters;
 use crate::pass_through::PrimarySession;
 use crate::submission::{Authorized, LoginCheck};
@@ -65,10 +66,6 @@ const QUORUM_WAIT_AT_DATA: Duration = Duration::from_secs(30);
 
 const QUORUM_POLL: Duration = Duration::from_millis(50);
 
-/// How many domains are checked at MAIL, to find out whether any of them could accept a message of the announced size.
-/// In a larger cluster, the first answer about the size comes at RCPT.
-const CHECKED_DOMAINS_MAX: usize = 64;
-
 pub(super) struct Transaction<'a> {
     shared: &'a Shared,
     options: &'a Options,
@@ -82,6 +79,13 @@ pub(super) struct Transaction<'a> {
     login_check: Option<LoginCheck>,
     filters: SessionFilters<'a>,
     mail: Option<Mail>,
+    /// When the transaction began.
+    began: Instant,
+    /// The domain of the last recipient, and whether a host before the nodes answers for it.
+    better_host: Option<(Domain, bool)>,
+    /// Set if a recipient was accepted although such a host answers.
+    deferral_bypass: Option<DeferralBypass>,
+    waited_for_callouts: Duration,
     /// Set at MAIL if an account has logged in.
     authorized: Option<Authorized>,
     recipients: Vec<Recipient>,
@@ -125,6 +129,10 @@ impl<'a> Transaction<'a> {
             login_check: None,
             filters: SessionFilters::new(shared, &options.filters, client),
             mail: None,
+            began: Instant::now(),
+            better_host: None,
+            deferral_bypass: None,
+            waited_for_callouts: Duration::ZERO,
             authorized: None,
             recipients: Vec::new(),
             recipient_bytes: 0,
@@ -177,35 +185,19 @@ impl<'a> Transaction<'a> {
                 Ok(authorized) => self.authorized = Some(authorized),
                 Err(why) => return self.reject_submission(&why),
             }
-        } else if mail.size.is_some_and(|size| self.is_too_large(size)) {
-            let text = "message exceeds the size limit of every domain on this server";
-            return self.reject("too_large", Reply::new(552, 3, 4, text));
         }
         self.mail = Some(mail);
         Reply::new(250, 1, 0, "Ok")
-    }
-
-    /// Whether no domain can accept a message of this size. If the state cannot be read, the answer is no.
-    fn is_too_large(&self, size: u64) -> bool {
-        let view = self.shared.cluster.view();
-        // Mail that is passed through needs no space in the quota.
-        let is_beyond_quota = |record: &DomainRecord| {
-            query::policy(&view, &record.name)
-                .is_ok_and(|policy| policy.while_up != WhileUp::Pass && policy.is_too_large(size))
-        };
-        let fits_none_of_first = |count| {
-            let domains = query::domains(&view, None, count).unwrap_or_default();
-            (1..=CHECKED_DOMAINS_MAX).contains(&domains.len())
-                && domains.iter().all(is_beyond_quota)
-        };
-        // Nearly every message fits the first domain, and then the others are not read.
-        fits_none_of_first(1) && fits_none_of_first(CHECKED_DOMAINS_MAX + 1)
     }
 
     fn reset_transaction(&mut self) {
         self.rejected_mail = None;
         self.received = None;
         self.mail = None;
+        self.began = Instant::now();
+        self.better_host = None;
+        self.deferral_bypass = None;
+        self.waited_for_callouts = Duration::ZERO;
         self.authorized = None;
         self.recipients.clear();
         self.recipient_bytes = 0;
@@ -297,7 +289,7 @@ fn large_user() -> Reply {
 
 /// RFC 3463 section 3.3: "X.2.2 Mailbox full".
 fn quota_exceeded(for_good: bool) -> Reply {
-    let text = "the quota for queued mail of this domain is used up";
+    let text = "the message does not fit into this domain's quota for queued mail";
     if for_good {
         Reply::new(552, 2, 2, text)
     } else {

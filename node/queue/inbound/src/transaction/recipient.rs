@@ -1,17 +1,14 @@
 //! RCPT: which recipients are accepted, and why the others are rejected.
 
-use holdfast_cluster::now;
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, RecipientStatus, WhileUp};
-use holdfast_mail::{Address, Domain, Recipient, ReversePath};
+use holdfast_ledger::{KvError, WhileUp};
+use holdfast_mail::{Address, Domain, Recipient};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
-use holdfast_transport::primary::health;
 
 use super::{Transaction, large_user, quota_exceeded};
 use crate::postmaster;
-use crate::recipient_verification::Answer;
 use crate::submission::{self, NoRoom};
 
 /// The total size of a message's recipients and ORCPT parameters, which bounds a session's memory. A hundred recipients
@@ -20,7 +17,8 @@ const RECIPIENT_BYTES_MAX: usize = 256 << 10;
 
 impl Transaction<'_> {
     pub(super) async fn rcpt(&mut self, mut recipient: Recipient, session: &Session) -> Reply {
-        if postmaster::is_here(&recipient.address, &self.options.name) {
+        let is_own_postmaster = postmaster::is_here(&recipient.address, &self.options.name);
+        if is_own_postmaster {
             match postmaster::mailbox(&self.shared.cluster.view(), self.options) {
                 Ok(Some(mailbox)) => recipient.address = mailbox,
                 Ok(None) => {
@@ -49,7 +47,10 @@ impl Transaction<'_> {
         };
         let before = self.recipients.len();
         let reply = match accepting {
-            Ok(Some(record)) => self.rcpt_here(recipient, &domain, &record, session).await,
+            Ok(Some(record)) => {
+                self.rcpt_here(recipient, is_own_postmaster, &domain, &record, session)
+                    .await
+            }
             Ok(None) => self.rcpt_elsewhere(recipient, &domain),
             Err(error) => self.unreadable_domains(&error),
         };
@@ -66,6 +67,7 @@ impl Transaction<'_> {
     async fn rcpt_here(
         &mut self,
         recipient: Recipient,
+        is_own_postmaster: bool,
         domain: &Domain,
         record: &DomainRecord,
         session: &Session,
@@ -79,9 +81,6 @@ impl Transaction<'_> {
             );
             return self.reject("suspended", Reply::new(451, 7, 1, text));
         }
-        if !self.is_listed(address, domain) {
-            return self.reject_unlisted(address, domain);
-        }
         if names_another_host(address) {
             let text = format!(
                 "{address} names another host; only the mail server of {domain} can route it"
@@ -93,16 +92,11 @@ impl Transaction<'_> {
             let text = format!("there is no host {domain}");
             return self.reject("no_host", Reply::new(550, 1, 2, text));
         }
-        if let Some((reason, rejection)) = self.verify(address, domain).await {
-            return self.reject(reason, rejection);
+        if let Some(rejection) = self.admit(address, domain, is_own_postmaster).await {
+            return rejection;
         }
         let policy = query::policy(&self.shared.cluster.view(), domain);
         let while_up = policy.ok().map(|policy| policy.while_up);
-        if while_up == Some(WhileUp::Defer)
-            && let Some(rejection) = self.defer_to_primary(record, domain, address)
-        {
-            return self.reject("primary_is_up", rejection);
-        }
         if let Some(rejection) = self.filter_client(address, domain).await {
             return self.reject("filter", rejection);
         }
@@ -139,17 +133,14 @@ impl Transaction<'_> {
                 format!("this server takes no mail for {domain} yet; please try again later");
             return self.reject("unproven", Reply::new(451, 7, 1, text));
         }
-        // A new cluster may have been created by mistake, because the disk of a member was not mounted.
-        if self.has_no_domains() {
-            let text = "this server has no domains yet; please try again later";
-            return self.reject("state", Reply::new(451, 3, 0, text));
-        }
+        // The zone may list this node all the same: the domain was mistyped, or added after a restored backup. Postfix
+        // has the same reply (`defer_unauth_destination`).
         let text =
             format!("relaying denied: {domain} is not a domain that this server is a backup for");
-        self.reject("relay", Reply::new(550, 7, 1, text))
+        self.reject("relay", Reply::new(454, 7, 1, text))
     }
 
-    fn unreadable_domains(&mut self, error: &KvError) -> Reply {
+    pub(super) fn unreadable_domains(&mut self, error: &KvError) -> Reply {
         tracing::error!("{error}");
         let text = "the list of domains cannot be read; please try again";
         self.reject("state", Reply::new(451, 3, 0, text))
@@ -168,119 +159,9 @@ impl Transaction<'_> {
         Reply::new(250, 1, 5, "Ok")
     }
 
-    /// Whether the domain's recipient list has the address. After a read error, the primary decides.
-    fn is_listed(&self, address: &Address, domain: &Domain) -> bool {
-        let view = self.shared.cluster.view();
-        query::takes_mail_for(&view, domain, address.local()).unwrap_or(true)
-    }
-
-    fn reject_unlisted(&mut self, address: &Address, domain: &Domain) -> Reply {
-        let cluster = &self.shared.cluster;
-        let view = cluster.view();
-        let now = cluster.time();
-        if query::is_list_in_doubt(&view, domain, now).unwrap_or(true) {
-            let why = match query::is_list_partial(&view, domain) {
-                Ok(true) => "lacks this name, but may not be complete",
-                _ => "is not up to date",
-            };
-            let text = format!("the list of recipients of {domain} {why}; please try again");
-            self.reject("state", Reply::new(451, 3, 0, text))
-        } else if query::defers_unlisted(&view, domain, now).unwrap_or(true) {
-            let text = format!(
-                "{address} is not on our list of recipients of {domain}; please try again at its first mail exchanger"
-            );
-            self.reject("unknown_recipient", Reply::new(451, 1, 1, text))
-        } else {
-            let text = format!("{address} is not a recipient of {domain}");
-            self.reject("unknown_recipient", Reply::new(550, 1, 1, text))
-        }
-    }
-
     pub(super) fn is_suspended(&self, domain: &Domain) -> bool {
         query::policy(&self.shared.cluster.view(), domain)
             .is_ok_and(|policy| policy.suspended.is_some())
-    }
-
-    /// Whether the cluster has no domains, or the domains cannot be read. Then no mail is rejected permanently.
-    fn has_no_domains(&self) -> bool {
-        let first = query::domains(&self.shared.cluster.view(), None, 1);
-        first.map_or(true, |first| first.is_empty())
-    }
-
-    /// The rejection if the domain verifies recipients, and the primary lacks this one or does not answer.
-    async fn verify(&self, address: &Address, domain: &Domain) -> Option<(&'static str, Reply)> {
-        let listing = {
-            let view = self.shared.cluster.view();
-            query::recipient_status(
-                &view,
-                domain,
-                address.local(),
-                self.shared.cluster.ledger_now(),
-            )
-        };
-        // If the state cannot be read, the primary decides when it gets the message.
-        let listing = listing.unwrap_or(RecipientStatus::Taken);
-        let is_postmaster = || {
-            let postmaster = postmaster::configured(&self.shared.cluster.view(), self.options);
-            postmaster.is_ok_and(|it| it.as_ref() == Some(address))
-        };
-        let answer = match listing {
-            RecipientStatus::Taken => return None,
-            // A primary might verify the sender of our callout, which is this node's postmaster.
-            _ if is_postmaster() => return None,
-            RecipientStatus::Refused => Answer::Unknown,
-            RecipientStatus::Unknown | RecipientStatus::TakenUnlessRefused => {
-                Box::pin(self.shared.verification.ask(address, domain, self.client)).await
-            }
-        };
-        match (answer, listing) {
-            (Answer::Full { for_now }, _) => {
-                let code = if for_now { 452 } else { 552 };
-                let text = format!("the mailbox of {address} is full: its server says so");
-                Some(("primary", Reply::new(code, 2, 2, text)))
-            }
-            (Answer::Unknown, _) => {
-                let text = format!("{address} is not a recipient of {domain}: its server says so");
-                Some(("unknown_recipient", Reply::new(550, 1, 1, text)))
-            }
-            (Answer::Taken, _) | (Answer::Silent(_), RecipientStatus::TakenUnlessRefused) => None,
-            (Answer::Silent(_), _) => {
-                let text = format!(
-                    "the server of {domain} cannot be asked about {address} now; please try again"
-                );
-                Some(("unverified", Reply::new(451, 4, 1, text)))
-            }
-        }
-    }
-
-    /// The rejection if senders are asked to deliver to the primary, and it is up. Mail with the null reverse-path is
-    /// accepted: a notification is tried less often, and its sender is not told of a failure.
-    fn defer_to_primary(
-        &self,
-        record: &DomainRecord,
-        domain: &Domain,
-        to: &Address,
-    ) -> Option<Reply> {
-        let view = self.shared.cluster.view();
-        let policy = query::policy(&view, domain).ok()?;
-        let from = &self.mail.as_ref()?.reverse_path;
-        if policy.while_up != WhileUp::Defer || self.account.is_some() || *from == ReversePath::Null
-        {
-            return None;
-        }
-        let reach = query::reach(&view, &record.name).ok()??;
-        let deferred = &self.shared.deferred_senders;
-        let mut deferred = deferred.lock();
-        if !health::defers_senders(&policy, &reach, (self.shared.clock)())
-            || deferred.count_try(self.client, from, to, &record.name, now())
-        {
-            return None;
-        }
-        let text = format!(
-            "the first mail exchanger of {} is up; please deliver there",
-            record.name
-        );
-        Some(Reply::new(451, 4, 3, text))
     }
 
     /// The rejection if the domain has no room for a message of the size in MAIL.

@@ -87,6 +87,9 @@ impl Transaction<'_> {
         });
         // Read the setting again: a 5xx needs a current state, and that is checked now, not at DATA.
         let is_wanted = |_: &Rejection| self.wanted_sender_check() == SenderCheck::Refuse;
+        let is_forged = checked.authentication.proof == Proof::Forged;
+        let is_excluded = (self.deferral_bypass)
+            .is_some_and(|bypass| bypass.excludes(checked.fails_enforcing_dmarc, is_forged));
         match checked.rejection.filter(is_wanted) {
             Some(Rejection::Forged(domain)) => {
                 let text = format!(
@@ -100,6 +103,11 @@ impl Transaction<'_> {
                      signature; please deliver to the first mail exchanger"
                 );
                 Err(self.reject("limit", Reply::new(451, 7, 5, text)))
+            }
+            // The primary may trust this node, and would not check the sender again.
+            None if is_excluded => {
+                let text = "the sender fails DMARC or SPF, and the first mail exchanger is up; please deliver there";
+                Err(self.reject("primary_is_up", Reply::new(451, 7, 1, text)))
             }
             // The login proves the envelope's sender, who is told of failures whatever the From field has.
             None if self.account.is_some() => Ok(Some(Authentication {

@@ -357,6 +357,15 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { with_inbox_commands
     body: None; repeat: Repeat::Safe;
     apply: |tx| zone::apply::record(tx, checks);
 
+    /// A feed has not added a domain whose zone lists a node. The operators get one notice for each `key`.
+    NoteSkippedDomain = "note_skipped_domain" {
+        domain: Domain,
+        key: u64,
+        reason: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| zone::skipped::note(tx, domain, *key, reason);
+
     /// Queue a notice about each event for each target. Skips a domain that has changed since the node looked at it.
     Announce = "announce" {
         announcements: Vec<Announcement>,

@@ -403,6 +403,13 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: None; repeat: Repeat::Safe;
     apply: |tx| observe::observe(tx, *node, seen);
 
+    /// The domain has just been added. Its primary may be the wrong one, so delivered mail is kept for a day.
+    NoteFirstPrimary = "note_first_primary" {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| domain::apply::note_first_primary(tx, domain);
+
     /// The primary greets, and has accepted no mail since this time. `reply` is its last answer.
     RecordStall = "record_stall" {
         domain: Domain,

@@ -170,6 +170,9 @@ fields! {
 
         Self::KeepRefusedMail: ANSWER_LOG(domain, since_ms, until_ms);
         Self::SetSharedSettings: SHARED_SETTINGS(postmaster, portal_url, if_unset);
+
+        Self::NoteFirstPrimary: FIRST_PRIMARIES(domain);
+        Self::NoteSkippedDomain: ZONE_FACTS(domain, key, reason);
     }
 }
 

@@ -26,7 +26,7 @@ pub const FIRST: u32 = 4;
 
 /// The highest level that this version knows. A new cluster begins here. It goes up by one in each
 /// version that adds a command, so that two versions in a row run together.
-pub const NEWEST: u32 = 10;
+pub const NEWEST: u32 = 11;
 
 /// It is recorded that an attempt may have delivered a message.
 pub const DOUBTS: u32 = 5;
@@ -276,6 +276,20 @@ pub const LEAVERS: u32 = 10;
 
 /// The cluster stores the postmaster and the portal's URL for all nodes.
 pub const SHARED_SETTINGS: u32 = 10;
+
+/// A route can say that it wants no TLS policy or no XCLIENT, and a domain that its primary is not asked about
+/// recipients. An answer says whether the primary knew the original client.
+pub const EXPLICIT_CHOICES: u32 = 11;
+
+/// The record of a zone has its first MX hosts, its MTA-STS policy and a denial of relaying. A domain that has moved
+/// keeps its mail (`customers/zone/moved.rs`), and a feed reports a domain that it skips.
+pub const ZONE_FACTS: u32 = 11;
+
+/// A domain's first primary counts as a change of the primary.
+pub const FIRST_PRIMARIES: u32 = 11;
+
+/// Mail that expires before the primary has answered it is kept for longer, and missed mail stays listed.
+pub const UNANSWERED_MAIL: u32 = 11;
 
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {

@@ -47,7 +47,9 @@ fields! {
         Self: FINGERPRINTS(fingerprint, node, client_may_be_gone, besides, primary_may_have_it),
             FATES(is_beyond_quota), CONFIRMED_ANSWERS(wants_confirmation);
     }
-    AttemptResult { Self: FIRST(message, recipient, verdict, reply), ANSWER_LOG(is_by_filter); }
+    AttemptResult {
+        Self: FIRST(message, recipient, verdict, reply), ANSWER_LOG(is_by_filter), EXPLICIT_CHOICES(is_client_named);
+    }
     ReportOutcome { Self: FIRST(seq, fate, reply); }
     Observation { Self: FIRST(domain, down), CHECK_TIMES(began), STALLS(how); }
     Primary { Self: FIRST(host, port); }
@@ -59,7 +61,8 @@ fields! {
             SENDER_CHECKS(sender_check = of_enum::<SenderCheck>(*sender_check)), PASSED_SESSIONS(pass),
             FILTERS(filter = of_enum::<Filter>(*filter)), 5(connections), FATES(keep_finished_ms, keep_delivered_ms),
             MX_NAMES(first_mx), EVENTS(notify_after_ms), SELF_SERVICE(server_change_ms), ALLOWANCES(send_recipients),
-            PEOPLE(keep_readable), DEFER_UNLISTED(defer_unlisted, defer_unlisted_by_default);
+            PEOPLE(keep_readable), DEFER_UNLISTED(defer_unlisted, defer_unlisted_by_default),
+            EXPLICIT_CHOICES(ask_primary);
     }
 
     Member { Self: FIRST(id, name, region, cluster_address, smtp_name, smtp_address); }
@@ -104,7 +107,10 @@ fields! {
     }
     Brand { Self: PROVIDERS(name, colour, contact, logo_type, logo_hash); }
     ZoneCheck { Self: EVENTS(domain, members, zone = zone.as_ref().map_or(FIRST, Zone::needs)); }
-    Zone { Self: EVENTS(nodes, fault, fix), MOVED_SERVERS(first_primary, moved_to); }
+    Zone {
+        Self: EVENTS(nodes, fault, fix), MOVED_SERVERS(first_primary, moved_to),
+            ZONE_FACTS(first_mx, sts_hosts, sts_until_ms, relay_denial, denied_by);
+    }
     Announcement { Self: EVENTS(domain, version, raised, events); }
     Event {
         Self: EVENTS(id, kind = of_enum::<EventKind>(*kind), domain, at_ms, since_ms, until_ms, outage, queued,
@@ -133,8 +139,8 @@ variants! {
     ReportFate: FIRST(Delivered, Deferred, Dropped);
     Disposal: FIRST(Requeue, Discard, Bounce, Hold, Release, Delete, Undelete), FATES(Redeliver, Dismiss, Purge);
     State: FATES(Queued, Refused, OnHold, Deleted, Delivered, Bounced, Dropped, Discarded);
-    RouteTls: FIRST(Opportunistic, Required, Verified);
-    ClientInfo: FIRST(None), CLIENT_INFO(Xclient, Proxy);
+    RouteTls: FIRST(Auto, Required, Verified), EXPLICIT_CHOICES(Opportunistic);
+    ClientInfo: FIRST(Auto), CLIENT_INFO(Xclient, Proxy), EXPLICIT_CHOICES(Never);
     SenderCheck: SENDER_CHECKS(Mark, Off, Refuse);
     Filter: FILTERS(Off, Mark, Refuse);
     Role: FIRST(Viewer, Operator, Admin);
@@ -147,7 +153,7 @@ variants! {
         DeliveryPaused, PauseReminder, DeliveryResumed, ServerChangeRequested, ServerChangeCancelled, ServerChanged,
         ColleagueJoined), SINGLE_SIGN_ON(IssuerChosen, IssuerRemoved), ALARMS(AlarmRaised, AlarmReminder, AlarmCleared),
         LASTING_PREPARATION(AddressesWait, FeedFailed), ISSUER_CHECKS(IssuerFailed, IssuerUnused),
-        MOVED_SERVERS(ServerMoved);
+        MOVED_SERVERS(ServerMoved), ZONE_FACTS(FirstMxChanged, DomainSkipped);
 }
 
 impl NeedsLevel for PickupAcl {

@@ -42,6 +42,20 @@ pub(crate) struct Ending {
     pub(crate) how: EndReason,
 }
 
+impl Ending {
+    /// Whether the recipient has expired without a reply of the primary.
+    fn is_unanswered(&self) -> bool {
+        let is_expired = matches!(
+            self.how,
+            EndReason::Failed {
+                cause: Cause::Expired,
+                ..
+            }
+        );
+        is_expired && !finished::is_smtp_reply(&self.answer.reply)
+    }
+}
+
 #[derive(Clone)]
 pub(crate) enum EndReason {
     Delivered,
@@ -130,6 +144,7 @@ pub(crate) fn end(
     let is_shortened = (books.policy.grace).is_some_and(|it| envelope.received_at <= it.since);
     let stays_listed = stays_listed(tx.kv, books, envelope)?;
     let keep_delivered = books.policy.keep_delivered_at(books.now);
+    let has_primary = has(Cause::Expired) && waits_for_primary(tx.kv, books)?;
     let mut listed = Vec::new();
     let mut content_kept = Duration::ZERO;
     for (ending, fate) in endings.iter().zip(&fates) {
@@ -149,8 +164,15 @@ pub(crate) fn end(
             EndReason::Deleted { .. } => Duration::ZERO,
             EndReason::Erased => continue,
         };
+        let to = Ended {
+            is_unanswered: has_primary && ending.is_unanswered(),
+            ..ended(books, envelope, ending, fate)
+        };
         content_kept = content_kept.max(kept);
-        listed.push(ended(books, envelope, ending, fate));
+        if to.is_unanswered && to.awaits_primary() {
+            content_kept = content_kept.max(books.policy.keep_unanswered);
+        }
+        listed.push(to);
     }
     if listed.is_empty() {
         return Ok(fates);
@@ -207,7 +229,16 @@ fn ended(books: &Books<'_>, envelope: &Envelope, ending: &Ending, fate: &Fate) -
         is_spam: ending.answer.spam,
         is_dismissed: fate.is_dismissed_at(books.level),
         is_routine: ending.how.is_routine(),
+        is_unanswered: false,
     }
+}
+
+/// Whether the mail of this queue is for a customer's primary, which may return.
+fn waits_for_primary(kv: &dyn Kv, books: &Books<'_>) -> Result<bool, KvError> {
+    Ok(books.level >= level::UNANSWERED_MAIL
+        && books.policy.cancelled.is_none()
+        && query::domain(kv, books.domain)?.is_some()
+        && !mutant("unanswered-mail-is-kept-for-a-week"))
 }
 
 /// Whether the message stays listed after its delivery, because a customer might look for it.
@@ -312,6 +343,9 @@ pub(crate) fn revise(
             // The notification may have been tried for days. The customer gets the full time to see the loss.
             let keep = match query::retired(tx.kv, &owner)? {
                 Some(retired) if retired.owns(new.seq) => retired.keep_finished,
+                _ if changed.iter().any(|to| to.is_unanswered) => {
+                    query::policy(tx.kv, &owner)?.keep_unanswered
+                }
                 _ => query::policy(tx.kv, &owner)?.keep_finished,
             };
             if let Content::Kept { until } = &mut new.content {

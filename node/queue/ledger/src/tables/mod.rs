@@ -103,6 +103,7 @@
 //! | 62   | readiness        |                      | `ReadinessRow`      | a restore |
 //! | 63   | alarms           |                      | `AlarmsRow`         | a restore |
 //! | 64   | shared settings  |                      | `SharedSettingsRow` | for ever |
+//! | 65   | skipped domains  |                      | `SkippedDomainsRow` | for ever |
 //! | 70   | erasing          | domain 00            | `ErasingRow`        | the last ContinueErasure |
 //! | 71   | erased           | domain 00            | `ErasedRow`         | for ever: a node that was away needs the name |
 //! | 72   | wiped            | node                 | `LogPointRow`       | RemoveMember |
@@ -230,6 +231,7 @@ pub(crate) const BOUNCE_ANSWERS: &[u8] = &[0x6b];
 pub(crate) const READINESS: &[u8] = &[0x62];
 pub(crate) const ALARMS: &[u8] = &[0x63];
 pub(crate) const SHARED_SETTINGS: &[u8] = &[0x64];
+pub(crate) const SKIPPED_DOMAINS: &[u8] = &[0x65];
 pub(crate) const ERASING: &[u8] = &[0x70];
 pub(crate) const ERASED: &[u8] = &[0x71];
 pub(crate) const WIPED: &[u8] = &[0x72];

@@ -103,6 +103,7 @@ pub(crate) fn settle() -> Command {
         verdict,
         reply: "250 2.0.0 ok".to_owned(),
         is_by_filter: false,
+        is_client_named: false,
     };
     Command::Settle {
         domain: domain(),
@@ -127,6 +128,7 @@ fn relayed() -> Command {
             verdict: AttemptStatus::Relayed,
             reply: "250 2.0.0 ok".to_owned(),
             is_by_filter: false,
+            is_client_named: false,
         }],
     }
 }

@@ -91,6 +91,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "READINESS",
             "ALARMS",
             "SHARED_SETTINGS",
+            "SKIPPED_DOMAINS",
             "ISSUERS",
             "ACME",
             "ACME_ISSUED",

@@ -175,6 +175,7 @@ impl World {
             verdict,
             reply: "an answer".into(),
             is_by_filter: false,
+            is_client_named: false,
         };
         self.enter(Command::Settle {
             domain: domain(to),

@@ -69,6 +69,7 @@ pub(crate) fn settle(
         verdict,
         reply: reply.to_owned(),
         is_by_filter: false,
+        is_client_named: false,
     };
     Command::Settle {
         domain,

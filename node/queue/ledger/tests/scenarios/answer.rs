@@ -334,6 +334,7 @@ impl Stage {
                 let QueueEntry {
                     is_refused: _,
                     is_redelivered: _,
+                    was_client_named: _,
                     first_codes: _,
                     was_refused: _,
                     first_answered_at: _,

@@ -367,6 +367,7 @@ impl Stage {
             },
             reply: words.next().unwrap_or_default().to_owned(),
             is_by_filter: text.ends_with(" (by filter)"),
+            is_client_named: false,
         }
     }
 }

@@ -239,7 +239,7 @@ fn route(words: &[&str]) -> Route {
         tls: match (words.contains(&"required"), words.contains(&"verified")) {
             (_, true) => RouteTls::Verified,
             (true, false) => RouteTls::Required,
-            _ => RouteTls::Opportunistic,
+            _ => RouteTls::Auto,
         },
         login: (words.contains(&"login")).then(|| ("us".into(), "secret".into())),
         private: words.contains(&"private"),
@@ -248,7 +248,7 @@ fn route(words: &[&str]) -> Route {
         client_info: if words.contains(&"xclient") {
             ClientInfo::Xclient
         } else {
-            ClientInfo::None
+            ClientInfo::Auto
         },
         certificate: words.contains(&"certificate"),
     }

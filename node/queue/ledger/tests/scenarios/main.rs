@@ -47,6 +47,7 @@
 //! grant NAME viewer|operator|admin   revoke NAME   note
 //! acme use URL [to CONTACT]   acme stop|failed|account [URL]   acme issued URL [key KEY] [NAME …]   acme try N
 //! acme answer TOKEN   acme next key KEY at TIME   acme portal [NAME …]   acme left out WHY
+//! zone DOMAIN first HOST [after PRIMARY]
 //! zone DOMAIN names NODE,…|none|silence   announce DOMAIN version N KIND [of OUTAGE|MESSAGES]
 //! target DOMAIN|operator ID ADDRESS SECRET   notice N to DOMAIN|operator ID by NODE epoch EPOCH delivered|deferred|dropped
 //! order DOMAIN REFERENCE CODE PLAN|none [SETTING …]   change-order DOMAIN CODE PLAN|none [SETTING …]

@@ -35,6 +35,24 @@ impl Stage {
                     members: 1,
                 }],
             },
+            ("zone", [name, "first", host, history @ ..]) => {
+                let first_primary = history.last().copied().unwrap_or_default();
+                let has_moved = !first_primary.is_empty() && first_primary != *host;
+                let zone = Zone {
+                    nodes: vec!["oslo".to_owned()],
+                    first_mx: vec![(*host).to_owned()],
+                    first_primary: first_primary.to_owned(),
+                    moved_to: if has_moved { *host } else { "" }.to_owned(),
+                    ..Zone::default()
+                };
+                Command::RecordZones {
+                    checks: vec![ZoneCheck {
+                        domain: domain(name),
+                        zone: Ok(zone),
+                        members: 1,
+                    }],
+                }
+            }
             ("announce", [name, "version", version, what, rest @ ..]) => {
                 let mut event = Event {
                     id: self.name("event", self.clock).to_bytes().to_vec().into(),

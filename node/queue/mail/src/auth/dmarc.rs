@@ -189,6 +189,11 @@ impl Policy {
         }))
     }
 
+    /// Whether the owner asks to reject or to quarantine all mail that fails DMARC.
+    pub fn is_enforcing(&self) -> bool {
+        self.request != Request::None && !self.record.is_in_test_mode()
+    }
+
     /// Whether `domain`, which has passed SPF or DKIM, is aligned with the From domain (section 4.4).
     pub fn aligns(&self, method: Method, domain: &Domain) -> bool {
         let mode = self.record.tag(match method {

@@ -18,11 +18,7 @@ pub enum FirstMx {
 pub fn first_mx(evidence: &Evidence) -> Option<FirstMx> {
     let is_meant = !evidence.is_first_mx && evidence.leaves != Leaves::SignedIn;
     let primary = evidence.primary.as_ref().filter(|_| is_meant)?;
-    let records = usable_records(evidence).ok()?.iter();
-    let theirs = records.filter(|mx| !evidence.is_ours(&mx.host) && !evidence.is_former(&mx.host));
-    let best = theirs.clone().map(|mx| mx.preference).min()?;
-    let firsts = theirs.filter(|mx| mx.preference == best);
-    let firsts = Vec::from_iter(firsts.map(|mx| mx.host.as_str()));
+    let (_, firsts) = best_of_others(evidence)?;
     let answers = Vec::from_iter(firsts.iter().map(|host| evidence.is_primary(host, primary)));
     Some(if answers.contains(&Some(true)) {
         FirstMx::Primary
@@ -31,4 +27,27 @@ pub fn first_mx(evidence: &Evidence) -> Option<FirstMx> {
     } else {
         FirstMx::Others(firsts.join(" and "))
     })
+}
+
+/// The best MX hosts, if they rank before all nodes. They are sorted.
+pub fn hosts_before_nodes(evidence: &Evidence) -> Vec<String> {
+    let (Ok(records), Some((best, firsts))) = (usable_records(evidence), best_of_others(evidence))
+    else {
+        return Vec::new();
+    };
+    if (records.iter()).any(|mx| mx.preference <= best && evidence.is_ours(&mx.host)) {
+        return Vec::new();
+    }
+    let mut firsts = Vec::from_iter(firsts.into_iter().map(str::to_owned));
+    firsts.sort_unstable();
+    firsts
+}
+
+/// The best preference of the MX hosts that are no nodes, and the hosts that have it.
+fn best_of_others(evidence: &Evidence) -> Option<(u16, Vec<&str>)> {
+    let records = usable_records(evidence).ok()?.iter();
+    let theirs = records.filter(|mx| !evidence.is_ours(&mx.host) && !evidence.is_former(&mx.host));
+    let best = theirs.clone().map(|mx| mx.preference).min()?;
+    let firsts = theirs.filter(|mx| mx.preference == best);
+    Some((best, firsts.map(|mx| mx.host.as_str()).collect()))
 }

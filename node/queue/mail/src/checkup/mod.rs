@@ -18,7 +18,7 @@ use crate::Domain;
 use crate::routing::route::Exchanger;
 use crate::routing::sts;
 
-pub use first_mx::{FirstMx, first_mx};
+pub use first_mx::{FirstMx, first_mx, hosts_before_nodes};
 pub use protection::{Protection, protection};
 pub use rules::judge;
 pub use spf::{TxtRecord, spf_records};

@@ -262,9 +262,10 @@ fn check_first_mx(evidence: &Evidence) -> Option<Finding> {
             LOOK_AGAIN,
         ),
         FirstMx::Others(firsts) if evidence.was_primary_first => Finding::fault(
-            format!("the first MX is now {firsts}, but queued mail still goes to {primary}"),
+            format!("the first MX is now {firsts}, and no longer the primary {primary}"),
             format!(
-                "if the mailboxes have moved, have an operator run `holdfast domain set {domain} --primary mx`"
+                "if the mailboxes have moved, have an operator run `holdfast domain set {domain} --primary mx`; if \
+                 not, `holdfast domain set {domain} --primary` with the present primary"
             ),
         ),
         FirstMx::Others(firsts) => Finding::warning(

@@ -26,7 +26,9 @@ impl Session {
             // Without RSET it is unclear to which transaction the next command would belong.
             Awaited::Rset => return self.unexpected(awaited, reply),
             Awaited::Rcpt(at) => transaction.answer_rcpt(at, reply),
-            _ if severity == Severity::Done => transaction.mail_accepted = true,
+            _ if severity == Severity::Done => {
+                (transaction.mail_accepted, transaction.is_sender_accepted) = (true, true);
+            }
             // Some servers keep the session open and defer all further mail in it.
             _ if severity == Severity::Later
                 && self.mails > 1

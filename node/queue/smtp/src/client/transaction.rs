@@ -33,6 +33,8 @@ pub struct SmtpResult {
     /// MAIL (many servers limit the messages in a session), a rate limit ended the session at MAIL, or the primary has
     /// not understood BDAT.
     pub is_untried: bool,
+    /// The primary has accepted MAIL.
+    pub is_sender_accepted: bool,
 }
 
 impl SmtpResult {
@@ -60,6 +62,7 @@ impl SmtpResult {
             connection_failed: false,
             asked: true,
             is_untried: false,
+            is_sender_accepted: false,
         }
     }
 
@@ -110,6 +113,8 @@ pub(super) struct Transaction {
     has_login: bool,
     /// MAIL was accepted, so the primary has a transaction open.
     pub(super) mail_accepted: bool,
+    /// MAIL was accepted, even if that transaction is over.
+    pub(super) is_sender_accepted: bool,
     /// The answer to DATA was 354.
     pub(super) data_open: bool,
     /// MAIL was written, or will be written next.
@@ -189,6 +194,7 @@ impl Transaction {
             recipient_states,
             has_login,
             mail_accepted: false,
+            is_sender_accepted: false,
             data_open: false,
             asked: false,
             is_tried: false,
@@ -336,6 +342,7 @@ impl Transaction {
             connection_failed,
             asked: self.asked,
             is_untried: connection_failed && self.asked && !self.is_tried && !in_doubt,
+            is_sender_accepted: self.is_sender_accepted,
         }
     }
 }

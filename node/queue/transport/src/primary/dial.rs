@@ -53,6 +53,8 @@ pub struct Target<'a> {
     pub(crate) private: bool,
     /// The hosts are the domain's mail exchangers.
     pub(crate) is_by_mx: bool,
+    /// The domain's MTA-STS and DANE apply to the hosts.
+    pub(crate) has_tls_policy: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -224,7 +226,7 @@ pub fn dial<'a>(
         // With a pinned key, the operator has said which server is the right one.
         let policy = match dialing.security {
             Security::Required(Trust::Key(_)) => None,
-            _ if target.is_by_mx => {
+            _ if target.has_tls_policy => {
                 Some(TlsPolicy::look_up(cluster, resolver, target.domain, target.private).await)
             }
             _ => None,
@@ -322,7 +324,8 @@ async fn dial_one(
     if !target.private && !is_public(ip) {
         return Err(NoSession::Private { host, address: ip });
     }
-    let demand = match policy {
+    // An operator who names a private address has a path of their own, such as a VPN.
+    let demand = match policy.filter(|_| target.is_by_mx || is_public(ip)) {
         Some(policy) => policy.demand(&host, address, &dialing.security).await?,
         None => None,
     };
@@ -435,6 +438,7 @@ mod tests {
                 port: address.port(),
                 private: true,
                 is_by_mx: false,
+                has_tls_policy: false,
             };
             let dialed =
                 dial_one(&ours, None, &dialing, &target, "backup.a.example", address).await;

@@ -121,11 +121,11 @@ mod tests {
     fn domains_share_a_check_only_if_their_mail_goes_the_same_way() {
         let mut kv = MemoryKv::new();
         for (name, by_mx, tls) in [
-            ("a.test", false, RouteTls::Opportunistic),
+            ("a.test", false, RouteTls::Auto),
             ("b.test", false, RouteTls::Verified),
-            ("c.test", true, RouteTls::Opportunistic),
-            ("d.test", true, RouteTls::Opportunistic),
-            ("e.test", false, RouteTls::Opportunistic),
+            ("c.test", true, RouteTls::Auto),
+            ("d.test", true, RouteTls::Auto),
+            ("e.test", false, RouteTls::Auto),
         ] {
             set(&mut kv, name, "mail.provider.test");
             let domain = domain(name);

@@ -2,7 +2,7 @@
 //!
 //! A node that does not reach a primary asks the other nodes before it reports that. If another node reaches the
 //! primary, that node gets the domain's lease, so that a local network fault delays no mail. The record decides whether
-//! senders are asked to deliver to the primary, or passed through to it (`--while-up`). Delivery does not depend on it.
+//! senders are passed through to the primary (`--while-up pass`). Delivery does not depend on it.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -30,19 +30,14 @@ const RECORD_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a primary must have been up before senders are sent there. This keeps them from a flapping primary.
 const UP_AT_LEAST: Duration = Duration::from_secs(60);
 
-/// Whether senders get a `4xx`, so that they deliver directly to the primary.
-pub fn defers_senders(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
-    policy.while_up == WhileUp::Defer && is_surely_up(policy, reach, now)
-}
-
 /// Whether the sessions of senders are passed through to the primary.
 pub fn passes_through(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     policy.while_up == WhileUp::Pass && is_surely_up(policy, reach, now)
 }
 
-/// Whether the primary has been up for a while, and was checked lately. The result is false if delivery is paused, or
+/// Whether the primary has been up for a while, and was checked lately. The result is false if delivery is stopped, or
 /// needs a `ReceiveSession` of the customer.
-fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
+pub fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     !policy.signed_in_only
         && policy.stop.is_none()
         && reach.down.is_none()
@@ -91,11 +86,25 @@ pub struct Reached {
 /// # Errors
 /// The primary does not answer EHLO.
 pub fn reached(destination: &Destination) -> BoxFuture<'_, Result<Reached, Unreachable>> {
+    reached_for(destination, Purpose::own(WAIT_MAX))
+}
+
+/// Like [`reached`], for a check that all domains of the server share.
+pub(super) fn server_reached(
+    destination: &Destination,
+) -> BoxFuture<'_, Result<Reached, Unreachable>> {
+    reached_for(destination, Purpose::of_server(WAIT_MAX))
+}
+
+fn reached_for<'a>(
+    destination: &'a Destination,
+    purpose: Purpose<'a>,
+) -> BoxFuture<'a, Result<Reached, Unreachable>> {
     Box::pin(async move {
         let connection = if destination.is_external()? {
-            destination.open_external(Purpose::own(WAIT_MAX)).await?
+            destination.open_external(purpose).await?
         } else {
-            destination.open(WAIT_MAX).await?
+            destination.open_for(purpose).await?
         };
         let client_refusal = connection.client_refusal().map(str::to_owned);
         let activity = destination.cluster.activity();
@@ -299,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn senders_are_asked_to_go_to_a_primary_that_has_been_up_and_was_seen_lately() {
+    fn a_primary_is_surely_up_if_it_has_been_up_and_was_seen_lately() {
         let minute = |minutes: u64| Timestamp(minutes * 60_000);
         let policy = Policy {
             while_up: WhileUp::Defer,
@@ -326,25 +335,19 @@ mod tests {
             (&policy, &reach, minute(121), false),
             (&policy, &down, minute(112), false),
             (&signed_in_only, &reach, minute(112), false),
-            (&Policy::default(), &reach, minute(112), false),
         ] {
-            assert_eq!(defers_senders(policy, reach, now), is_asked, "{now:?}");
+            assert_eq!(is_surely_up(policy, reach, now), is_asked, "{now:?}");
         }
         let fresh = Reach {
             at: minute(100),
             ..reach
         };
-        assert!(!defers_senders(
-            &policy,
-            &fresh,
-            Timestamp(minute(101).0 - 1)
-        ));
-        assert!(defers_senders(&policy, &fresh, minute(101)));
+        assert!(!is_surely_up(&policy, &fresh, Timestamp(minute(101).0 - 1)));
+        assert!(is_surely_up(&policy, &fresh, minute(101)));
         let pass = Policy {
             while_up: WhileUp::Pass,
             ..policy
         };
-        assert!(!defers_senders(&pass, &fresh, minute(101)));
         assert!(passes_through(&pass, &fresh, minute(101)));
         assert!(!passes_through(&pass, &down, minute(112)));
         assert!(!passes_through(&policy, &fresh, minute(101)));

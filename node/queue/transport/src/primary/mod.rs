@@ -8,8 +8,11 @@
 //! by XCLIENT or PROXY. `relay.rs` is the smarthost for external domains. `other_nodes.rs` asks peers to try a server,
 //! `mta_sts/` fetches policies, and `reversed.rs` has the connections of ATRN.
 //! `callout.rs` asks about a recipient, and `outbound.rs` tries whether connections get out at all.
+//! `better_host.rs` says whether senders can deliver to a host before the nodes, and `zone_requests.rs` has a zone checked
+//! whose records have changed.
 //! `real_mail/` decides which of a primary's refusals and deferrals are worth an alarm.
 
+pub mod better_host;
 pub mod callout;
 pub mod dial;
 mod due;
@@ -28,3 +31,4 @@ pub mod reversed;
 pub mod server;
 pub mod target;
 mod tls_policy;
+pub mod zone_requests;

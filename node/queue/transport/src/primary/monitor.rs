@@ -179,10 +179,10 @@ impl Monitor {
 
 /// `None`: the server is up.
 async fn why_down(destination: &Destination, check: &Check) -> Option<(Unreached, String)> {
-    let mut found = health::reached(destination).await;
+    let mut found = health::server_reached(destination).await;
     if found.is_err() && check.was_up {
         sleep(SECOND_CHECK).await;
-        found = health::reached(destination).await;
+        found = health::server_reached(destination).await;
     }
     match found {
         Ok(reached) => {

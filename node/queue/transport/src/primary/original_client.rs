@@ -173,6 +173,7 @@ mod tests {
                 connection_failed: true,
                 asked: true,
                 is_untried: true,
+                is_sender_accepted: false,
             };
             judge(&mut outcome);
             let result = &outcome.results[0];

@@ -172,6 +172,7 @@ async fn any_answer(cluster: &Cluster, host: &str, port: u16, private: bool) -> 
             port,
             private,
             is_by_mx: false,
+            has_tls_policy: false,
         };
         let why = match dial(cluster, cluster.resolver(), &dialing, &target, &[]).await {
             Ok(connection) => {

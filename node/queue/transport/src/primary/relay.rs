@@ -48,6 +48,7 @@ impl Relay {
     pub(super) async fn route(&self) -> Result<Route, NoSession> {
         let mut route = Route {
             tls: self.tls,
+            client_info: holdfast_ledger::ClientInfo::Never,
             ..Route::default()
         };
         if let Some((user, file)) = &self.login {

@@ -7,17 +7,19 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use holdfast_cluster::random_id;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
-use holdfast_ledger::{KvError, KvRead, Route, RouteTls, query};
+use holdfast_ledger::{KvError, KvRead, Route, RouteTls, level, query};
+use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::{Domain, DownReason, Unreached};
-use holdfast_net::dns::Resolver;
+use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::tls::Trust;
 use holdfast_smtp::PORT;
 use holdfast_smtp::client::{OriginalClient, Protocol, Xclient};
 use holdfast_smtp::login::Login;
+use tokio::time::timeout;
 
 use super::hosts::{self, Host};
 use super::relay::Relay;
-use super::{dial, original_client};
+use super::{dial, original_client, tls_policy, zone_requests};
 use crate::primary::dial::{CONNECT_TIMEOUT, NoSession, Target, literal};
 use crate::primary::reversed::ReversedConnections;
 use crate::smtp_io::client::{ClientInfo, Connection, Dialing, Security};
@@ -26,6 +28,9 @@ use holdfast_context::Cluster;
 /// The timeout for the reverse DNS of the original client. After it, XCLIENT sends `[TEMPUNAVAIL]` as the name, and
 /// Postfix defers the mail.
 const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The timeout for the MX records of a domain with a named primary.
+const EXCHANGERS_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub struct Destination {
     pub cluster: Cluster,
@@ -46,6 +51,9 @@ pub struct Purpose<'a> {
     pub avoid_tls: bool,
     /// The addresses that have deferred the message in this attempt.
     pub tried: &'a [SocketAddr],
+    /// Whether the domain's zone has a say in a session with a named primary. It has none in a check of the server,
+    /// whose result also counts for the server's other domains.
+    pub reads_zone: bool,
 }
 
 impl Purpose<'_> {
@@ -56,6 +64,15 @@ impl Purpose<'_> {
             client: None,
             avoid_tls: false,
             tried: &[],
+            reads_zone: true,
+        }
+    }
+
+    /// A session that shows how the server is, whatever the domain's zone says.
+    pub fn of_server(opening_wait_max: Duration) -> Self {
+        Self {
+            reads_zone: false,
+            ..Self::own(opening_wait_max)
         }
     }
 }
@@ -155,17 +172,17 @@ pub struct NextHop {
 }
 
 impl NextHop {
-    /// Whether the primary gets the original client of each message, by XCLIENT or PROXY.
+    /// Whether the primary may get the original client of each message, by XCLIENT or PROXY.
     pub fn names_clients(&self) -> bool {
         let is_reversed = matches!(
             self.endpoint,
             Endpoint::Reversed | Endpoint::ReversedElsewhere
         );
-        self.route.client_info != holdfast_ledger::ClientInfo::None && !is_reversed
+        self.route.client_info != holdfast_ledger::ClientInfo::Never && !is_reversed
     }
 
     pub fn is_tls_optional(&self) -> bool {
-        self.route.tls == RouteTls::Opportunistic
+        self.route.tls.is_optional()
     }
 }
 
@@ -215,7 +232,7 @@ impl Destination {
         purpose: Purpose<'a>,
     ) -> BoxFuture<'a, Result<Connection, Unreachable>> {
         Box::pin(async move {
-            self.open_at(self.external(), Route::default(), purpose)
+            self.open_at(self.external(), route_to_strangers(), purpose)
                 .await
         })
     }
@@ -240,6 +257,7 @@ impl Destination {
             port: PORT,
             private: route.private,
             is_by_mx: true,
+            has_tls_policy: true,
         };
         // A configured address is allowed, private or not. The address of a `ReceiveSession` might be a proxy in front
         // of this node, or a machine in the same network.
@@ -272,7 +290,52 @@ impl Destination {
             port,
             private,
             is_by_mx: false,
+            has_tls_policy: false,
         })
+    }
+
+    /// Applies the domain's zone to its named primary: notices a move, and gives an MX host the domain's TLS policy.
+    async fn apply_zone(&self, target: &mut Target<'_>, route: &Route) -> Result<(), Unreachable> {
+        let (cluster, domain) = (&self.cluster, &self.domain);
+        let Some(host) = target.hosts.first_mut() else {
+            return Ok(());
+        };
+        let as_first_mx = match query::domain(&cluster.view(), domain)? {
+            Some(record) => query::zone_of_primary(&cluster.view(), &record)?,
+            None => None,
+        };
+        let may_have_policy = route.tls == RouteTls::Auto
+            && target.port == PORT
+            && host.addresses.known.iter().any(|ip| is_public(*ip));
+        if cluster.level() < level::ZONE_FACTS || as_first_mx.is_none() && !may_have_policy {
+            return Ok(());
+        }
+        let found = timeout(
+            EXCHANGERS_TIME_MAX,
+            self.resolver.exchangers(domain.as_str()),
+        );
+        let name = match found.await {
+            Ok(Ok(Exchangers::Mx(records))) => {
+                if let Some(zone) = &as_first_mx {
+                    zone_requests::catch_up(cluster, domain, zone, &records).await?;
+                }
+                if !may_have_policy {
+                    return Ok(());
+                }
+                let name = tls_policy::name_as_exchanger(&self.resolver, host, &records);
+                timeout(EXCHANGERS_TIME_MAX, name).await.ok().flatten()
+            }
+            Ok(Ok(Exchangers::Implicit | Exchangers::NoDomain)) => None,
+            // An attacker who blocks the DNS must not turn the policy off, so the last check counts.
+            Ok(Err(_)) | Err(_) => as_first_mx.filter(|_| may_have_policy).and_then(|zone| {
+                let named = zone.first_mx.iter().find(|mx| **mx == host.name);
+                named.or(zone.first_mx.first()).cloned()
+            }),
+        };
+        if let Some(name) = name {
+            (host.name, target.has_tls_policy) = (name, true);
+        }
+        Ok(())
     }
 
     fn open_at<'a>(
@@ -287,7 +350,10 @@ impl Destination {
                 _ => route,
             };
             let cluster = &self.cluster;
-            let target = self.hosts_at(&endpoint, &route).await?;
+            let mut target = self.hosts_at(&endpoint, &route).await?;
+            if purpose.reads_zone && matches!(endpoint, Endpoint::Host(..)) {
+                Box::pin(self.apply_zone(&mut target, &route)).await?;
+            }
             let client_info = self.client_info(&route, purpose.client).await;
             let identity = cluster.certificate().filter(|_| route.certificate);
             let dialing = Dialing {
@@ -306,7 +372,10 @@ impl Destination {
                     purpose.opening_wait_max,
                 )
             };
-            Ok(dial::dial(cluster, &self.resolver, &dialing, &target, purpose.tried).await?)
+            let mut connection =
+                dial::dial(cluster, &self.resolver, &dialing, &target, purpose.tried).await?;
+            connection.is_client_optional = route.client_info == holdfast_ledger::ClientInfo::Auto;
+            Ok(connection)
         })
     }
 
@@ -314,10 +383,10 @@ impl Destination {
         use holdfast_ledger::ClientInfo as Wanted;
         let client = client.filter(|client| original_client::may_be_named(client));
         match (route.client_info, client) {
-            (Wanted::None, _) => ClientInfo::None,
+            (Wanted::Never, _) => ClientInfo::None,
             (Wanted::Proxy, client) => ClientInfo::Proxy(client.cloned()),
-            (Wanted::Xclient, None) => ClientInfo::Xclient(None),
-            (Wanted::Xclient, Some(client)) => ClientInfo::Xclient(Some(Xclient {
+            (Wanted::Auto | Wanted::Xclient, None) => ClientInfo::Xclient(None),
+            (Wanted::Auto | Wanted::Xclient, Some(client)) => ClientInfo::Xclient(Some(Xclient {
                 names: original_client::names(&self.resolver, client.address, NAMES_TIME_MAX).await,
                 client: client.clone(),
             })),
@@ -340,9 +409,10 @@ impl Destination {
             Some(parent) => Route {
                 login: None,
                 lmtp: false,
-                client_info: holdfast_ledger::ClientInfo::None,
+                client_info: holdfast_ledger::ClientInfo::Never,
                 ..query::route(view, &parent)?
             },
+            None if query::is_external(view, &self.domain)? => route_to_strangers(),
             None => query::route(view, &self.domain)?,
         })
     }
@@ -424,10 +494,18 @@ impl Destination {
     }
 }
 
+/// Only a customer's own server learns the original client.
+fn route_to_strangers() -> Route {
+    Route {
+        client_info: holdfast_ledger::ClientInfo::Never,
+        ..Route::default()
+    }
+}
+
 fn security(route: &Route, avoid_tls: bool) -> Security {
     match (route.tls, route.key) {
-        (RouteTls::Opportunistic, _) if avoid_tls => Security::ClearText,
-        (RouteTls::Opportunistic, _) => Security::Opportunistic,
+        (RouteTls::Auto | RouteTls::Opportunistic, _) if avoid_tls => Security::ClearText,
+        (RouteTls::Auto | RouteTls::Opportunistic, _) => Security::Opportunistic,
         (_, Some(key)) => Security::Required(Trust::Key(key)),
         (RouteTls::Required, None) => Security::Required(Trust::Anyone),
         (RouteTls::Verified, None) => Security::Required(Trust::Roots),

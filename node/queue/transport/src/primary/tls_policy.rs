@@ -7,15 +7,41 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::future::join_all;
 use holdfast_mail::Domain;
+use holdfast_mail::ip::ip_scope::is_public;
+use holdfast_mail::routing::route::Exchanger;
 use holdfast_mail::routing::sts;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::{Dane, Trust};
 
 use super::dial::{NoSession, literal};
+use super::hosts::Host;
 use super::mta_sts::Policies;
 use crate::smtp_io::client::Security;
 use holdfast_context::Cluster;
+
+/// The MX hosts whose addresses are compared with those of a named primary.
+const COMPARED_MAX: usize = 8;
+
+/// The name under which the MX records list this host, if they do. Policies and certificates have that name.
+pub(super) async fn name_as_exchanger(
+    resolver: &Resolver,
+    host: &Host,
+    records: &[Exchanger],
+) -> Option<String> {
+    if let Some(mx) = records
+        .iter()
+        .find(|mx| mx.host.eq_ignore_ascii_case(&host.name))
+    {
+        return Some(mx.host.clone());
+    }
+    let listed = records.iter().take(COMPARED_MAX);
+    let listed = join_all(listed.map(|mx| Host::named(resolver, &mx.host))).await;
+    let is_shared = |ip: &_| host.addresses.known.contains(ip) && is_public(*ip);
+    let same = (listed.into_iter()).find(|mx| mx.addresses.known.iter().any(is_shared));
+    same.map(|mx| mx.name)
+}
 
 pub(super) struct TlsPolicy<'a> {
     resolver: &'a Resolver,
@@ -42,7 +68,7 @@ impl<'a> TlsPolicy<'a> {
         Self {
             resolver,
             domain,
-            sts: policies.enforced(resolver, domain, private).await,
+            sts: policies.enforced(cluster, resolver, domain, private).await,
         }
     }
 

@@ -46,6 +46,8 @@ enum Outcome {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Judged {
     is_rejected: bool,
+    /// The message does not pass a policy of `reject` or `quarantine`.
+    pub(super) fails_enforcement: bool,
     outcome: Outcome,
     pub(super) author: Option<Domain>,
 }
@@ -67,24 +69,31 @@ impl Authors {
 
     pub(super) fn judge(self, proofs: &Proofs<'_>) -> Judged {
         let judged = self.policies.into_iter().map(|(author, policy)| {
-            let (outcome, rejects) = match policy {
-                Ok(Some(policy)) => (proofs.outcome(&policy), policy.rejects),
-                Ok(None) => (Outcome::NoPolicy, false),
-                Err(DnsFailed) => (Outcome::DnsFailed, false),
+            let outcome = match &policy {
+                Ok(Some(policy)) => proofs.outcome(policy),
+                Ok(None) => Outcome::NoPolicy,
+                Err(DnsFailed) => Outcome::DnsFailed,
             };
+            let failed = policy
+                .ok()
+                .flatten()
+                .filter(|_| outcome >= Outcome::Undecided);
             Judged {
-                is_rejected: rejects && outcome >= Outcome::Undecided,
+                is_rejected: failed.as_ref().is_some_and(|policy| policy.rejects),
+                fails_enforcement: failed.as_ref().is_some_and(Policy::is_enforcing),
                 outcome,
                 author: Some(author),
             }
         });
         let beyond_limit = self.beyond_limit.map(|author| Judged {
             is_rejected: true,
+            fails_enforcement: true,
             outcome: Outcome::Undecided,
             author: Some(author),
         });
         judged.chain(beyond_limit).max().unwrap_or(Judged {
             is_rejected: false,
+            fails_enforcement: false,
             outcome: Outcome::NoPolicy,
             author: None,
         })

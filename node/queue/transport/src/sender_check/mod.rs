@@ -58,6 +58,8 @@ pub struct Arrived {
 pub struct SenderVerdict {
     pub authentication: Authentication,
     pub rejection: Option<Rejection>,
+    /// The message does not pass a DMARC policy of `reject` or `quarantine`.
+    pub fails_enforcing_dmarc: bool,
     /// The result of each method, for the metrics.
     pub results: [(&'static str, &'static str); 3],
 }
@@ -138,6 +140,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> SenderVerdict {
             spam_status: None,
         },
         results: [("spf", spf.word()), ("dkim", dkim), ("dmarc", dmarc.word())],
+        fails_enforcing_dmarc: dmarc.fails_enforcement,
         rejection: dmarc.rejection(),
     }
 }

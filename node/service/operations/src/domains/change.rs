@@ -19,7 +19,7 @@ use crate::{Error, Person};
 #[derive(Default)]
 pub struct Change {
     pub name: String,
-    /// The primary as people type it. Empty: no change.
+    /// The primary as people type it. Empty: no change, or `mx` for a new domain.
     pub primary: String,
     pub route: RouteChange,
     pub policy: PolicyChange,
@@ -66,7 +66,13 @@ pub fn set<'a>(
         }
         let known = query::domain(&cluster.view(), &domain)?;
         let subscribe = plans::subscription(&cluster.view(), &domain, &change)?;
-        let (name, new_primary) = match change.primary.as_str() {
+        let typed = match change.primary.as_str() {
+            "" if known.is_none() && !change.must_exist => {
+                default_primary(&domain, &change.policy)?
+            }
+            typed => typed,
+        };
+        let (name, new_primary) = match typed {
             "" => (change.name, None),
             typed => (
                 domain.to_string(),
@@ -98,6 +104,10 @@ pub fn set<'a>(
         let mut commands = planned.commands;
         commands.extend(set_policy(cluster, &domain, change.policy)?);
         commands.extend(subscribe);
+        if known.is_none() && cluster.level() >= level::FIRST_PRIMARIES {
+            let domain = domain.clone();
+            commands.push(Command::NoteFirstPrimary { domain });
+        }
         if change.must_be_new && !change.dry_run {
             super::contract::retired::purge_before_reuse(cluster, person, &domain).await?;
         }
@@ -116,6 +126,16 @@ pub fn set<'a>(
             consequences,
         })
     })
+}
+
+/// The primary of a new domain for which none is named.
+fn default_primary(domain: &Domain, policy: &PolicyChange) -> Result<&'static str, Error> {
+    if policy.first_mx() {
+        return Err(Error::wrong(format!(
+            "the nodes are the first MX of {domain}, so its MX records cannot name its server. Name it with --primary"
+        )));
+    }
+    Ok(BY_MX)
 }
 
 /// Suspends or resumes a domain. While it is suspended, new mail is deferred and queued mail does not expire.
@@ -139,9 +159,10 @@ fn set_policy(
     // Without the fields that change nothing, nodes of an older version understand the command.
     change.at_host.take_if(|at_host| !*at_host && !old.at_host);
     if cluster.level() < level::DEFER_UNLISTED {
-        change
-            .defer_unlisted
-            .take_if(|defers| !*defers && !old.defer_unlisted);
+        change.defer_unlisted.take_if(|defers| *defers);
+    }
+    if cluster.level() < level::EXPLICIT_CHOICES {
+        change.ask_primary.take_if(|asks| *asks == old.ask_primary);
     }
     if cluster.level() < level::ALLOWANCES {
         change

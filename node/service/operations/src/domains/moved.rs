@@ -1,31 +1,20 @@
 //! Notices a customer who has moved to another mail server: the first MX was the primary, and no longer is.
 //!
 //! A mismatch alone is no problem, because a filtering service or a VPN causes one for good. So each check of the zone
-//! passes on what the one before it has seen.
+//! passes on what the one before it has seen. The ledger keeps the mail meanwhile (`ledger/src/customers/zone/moved.rs`).
 
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Command, KvError, KvRead, Zone, ZoneCheck};
+use holdfast_ledger::{Command, KvError, KvRead, Stop, Zone, ZoneCheck};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Evidence, FirstMx, first_mx};
-use holdfast_net::dns::ascii;
 
 use super::explain::primary_text;
 use super::state::Kind;
 use crate::Error;
 use crate::audit::{commit, deadline};
 
-/// The last check of the zone, if it knows today's primary as a first MX.
-pub fn history(view: &dyn KvRead, record: &DomainRecord) -> Result<Option<Zone>, KvError> {
-    let zone = query::zone(view, &record.name)?.and_then(|it| it.zone);
-    Ok(zone.filter(|it| is_about_primary(it, record)))
-}
-
-fn is_about_primary(zone: &Zone, record: &DomainRecord) -> bool {
-    zone.first_primary == ascii(&record.primary.host)
-}
-
-/// A zone with only the facts about its first MX. `before` is the [`history`].
+/// A zone with only the facts about its first MX. `before` is [`query::zone_of_primary`].
 pub(crate) fn observe(evidence: &Evidence, before: Option<Zone>) -> Zone {
     let moved_to = match (first_mx(evidence), before) {
         (Some(FirstMx::Primary), _) | (None, Some(_)) => String::new(),
@@ -46,16 +35,20 @@ pub(crate) fn problem(
     record: &DomainRecord,
     zone: Option<&Zone>,
 ) -> Result<Option<Kind>, KvError> {
-    let Some(zone) = zone.filter(|it| !it.moved_to.is_empty() && is_about_primary(it, record))
-    else {
+    if zone.is_none_or(|it| it.moved_to.is_empty()) {
+        return Ok(None);
+    }
+    let Some(to) = query::moved_to(view, record)? else {
         return Ok(None);
     };
-    let route = query::route(view, &record.name)?;
-    let is_followed = route.by_mx || query::policy(view, &record.name)?.first_mx;
-    Ok((!is_followed).then(|| Kind::Moved {
-        to: zone.moved_to.clone(),
+    Ok(Some(Kind::Moved {
+        to,
         primary: primary_text(&record.primary),
-        has_login: route.login.is_some(),
+        has_login: query::route(view, &record.name)?.login.is_some(),
+        keeps_mail: matches!(
+            query::policy(view, &record.name)?.stop,
+            Some(Stop::Moved { .. } | Stop::Paused(_))
+        ),
     }))
 }
 
@@ -64,7 +57,11 @@ pub async fn dismiss(cluster: &Cluster, domain: Domain) -> Result<(), Error> {
     let Some(record) = query::zone(&cluster.view(), &domain)? else {
         return Ok(());
     };
-    let Some(zone) = record.zone.filter(|it| !it.moved_to.is_empty()) else {
+    // A zone that cannot be checked may hide a move, which keeps mail too.
+    let may_have_moved = |zone: &Zone| {
+        !zone.moved_to.is_empty() || record.error.is_some() && !zone.first_primary.is_empty()
+    };
+    let Some(zone) = record.zone.clone().filter(may_have_moved) else {
         return Ok(());
     };
     let zone = Ok(Zone {

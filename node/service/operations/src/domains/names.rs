@@ -110,7 +110,7 @@ pub(super) async fn checked_primary(
         return Err(Error::wrong(if by_mx {
             format!(
                 "the MX records of {domain} name no server before our nodes, present or former: mail would \
-                 loop, or go to a stranger. Give the customer's own server the smallest number"
+                 loop, or go to a stranger. Give the customer's own server the smallest number, or name it with --primary"
             )
         } else {
             format!(

@@ -142,6 +142,15 @@ impl Plan<'_> {
             return Err(Refusal::DomainExists.into());
         }
         let has_route_change = !self.route.is_empty();
+        if query::level(view)? < level::EXPLICIT_CHOICES {
+            // Nodes of level 10 store these two choices as the defaults.
+            if let Some(tls @ RouteTls::Opportunistic) = &mut self.route.tls {
+                *tls = RouteTls::Auto;
+            }
+            if let Some(how @ ClientInfo::Never) = &mut self.route.client_info {
+                *how = ClientInfo::Auto;
+            }
+        }
         let route = self.route.applied_to(old.clone())?;
         // RFC 2033 section 5: LMTP "MUST NOT be used on TCP port 25".
         if has_route_change && route.lmtp && port == PORT {

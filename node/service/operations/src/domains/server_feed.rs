@@ -1,19 +1,21 @@
 //! Brings one domain in line with the feed of its primary: `holdfast domain apply --feed`.
 //!
 //! The mail server writes the feed, and nobody reads it first. So it changes only lists of domains whose mail goes to
-//! that server, adds only domains whose DNS agrees, and removes none.
+//! that server, adds only domains whose first MX it is or the nodes are, and removes none.
 
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::{KvError, KvRead, PolicyChange, Primary, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, Primary, level, query};
 use holdfast_mail::Domain;
 use holdfast_recipient_files::Difference;
 
+use super::check::FedZone;
 use super::explain::primary_text;
-use super::recipients::{self, Changed};
+use super::recipients::{self, Changed, Mode};
 use super::{change, check};
+use crate::audit::{commit, deadline};
 use crate::{Error, Person};
 
 pub struct FedDomain {
@@ -48,7 +50,7 @@ pub enum SkipReason {
     HasSource,
     #[error("it is unproven, suspended or cancelled")]
     Inactive,
-    #[error("its MX records name neither this primary nor a node")]
+    #[error("its first MX is neither this primary nor a node")]
     OtherMx,
 }
 
@@ -64,7 +66,11 @@ pub fn sync<'a>(
         }
         let is_new = query::domain(&cluster.view(), domain)?.is_none();
         if is_new {
-            if !check::names_primary_or_node(cluster, domain, &fed.primary).await? {
+            let zone = check::fed_zone(cluster, domain, &fed.primary).await?;
+            if let FedZone::ListsNode { first } = &zone {
+                report_skip(cluster, &fed, first).await?;
+            }
+            if zone != FedZone::Agrees {
                 return Ok(FeedResult::Skipped(SkipReason::OtherMx));
             }
             add(cluster, person, &fed).await?;
@@ -117,24 +123,39 @@ fn skip_reason(
 
 /// Adds the domain with an empty list, which accepts every name until the names follow.
 async fn add(cluster: &Cluster, person: &Person, fed: &FedDomain) -> Result<(), Error> {
-    let has_setting = cluster.level() >= level::DEFER_UNLISTED;
     let change = change::Change {
         name: fed.domain.to_string(),
         primary: primary_text(&fed.primary),
-        policy: if has_setting {
-            recipients::list_with_safe_default()
-        } else {
-            PolicyChange::default()
-        },
+        policy: Mode::Listed.change(),
         must_be_new: true,
         dry_run: fed.dry_run,
         ..change::Change::default()
     };
-    change::set(cluster, person, change).await?;
-    if !has_setting && !fed.dry_run {
-        recipients::use_list(cluster, person, &fed.domain).await?;
+    change::set(cluster, person, change).await.map(drop)
+}
+
+/// Tells the operators once that senders may come for a domain which the feed does not add.
+async fn report_skip(cluster: &Cluster, fed: &FedDomain, first_mx: &str) -> Result<(), Error> {
+    let primary = primary_text(&fed.primary);
+    let mut key = [0; 8];
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(format!("{} {primary}", fed.domain).as_bytes());
+    hasher.finalize_xof().fill(&mut key);
+    let key = u64::from_be_bytes(key);
+    if fed.dry_run
+        || cluster.level() < level::ZONE_FACTS
+        || !query::is_new_skip(&cluster.view(), key)?
+    {
+        return Ok(());
     }
-    Ok(())
+    let command = Command::NoteSkippedDomain {
+        domain: fed.domain.clone(),
+        key,
+        reason: format!(
+            "The feed of {primary} declares the domain, but its first MX is {first_mx}."
+        ),
+    };
+    commit(cluster, command, deadline()).await.map(drop)
 }
 
 async fn compare(cluster: &Cluster, fed: &FedDomain) -> Result<Difference, Error> {

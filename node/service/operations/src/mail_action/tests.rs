@@ -130,6 +130,7 @@ impl World {
             verdict,
             reply: reply.to_owned(),
             is_by_filter: false,
+            is_client_named: false,
         }];
         self.apply(Command::Settle {
             domain,

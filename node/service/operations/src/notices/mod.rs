@@ -47,6 +47,8 @@ pub fn event_type(event: &Event) -> &'static str {
         EventKind::IssuerFailed => "issuer.failed",
         EventKind::IssuerUnused => "issuer.unused",
         EventKind::ServerMoved => "server.moved",
+        EventKind::FirstMxChanged => "domain.first_mx_changed",
+        EventKind::DomainSkipped => "domain.skipped",
         EventKind::AddressesWait => "people.addresses_wait",
         EventKind::FeedFailed => "people.fetch_failed",
         EventKind::AlarmRaised => "cluster.fault",

@@ -99,7 +99,9 @@ pub(crate) fn subject(event: &Event) -> String {
             format!("The change of the mail server of {name} is cancelled")
         }
         EventKind::ServerChanged => format!("The mail of {name} goes to another server now"),
-        EventKind::ServerMoved => format!("Queued mail of {name} may go to the wrong server"),
+        EventKind::ServerMoved => format!("The mail server of {name} may have moved"),
+        EventKind::FirstMxChanged => format!("The first MX of {name} has changed"),
+        EventKind::DomainSkipped => format!("{name} lists the backup servers, and was not added"),
         EventKind::ColleagueJoined => format!("A colleague now has an account for {name}"),
         EventKind::IssuerChosen => format!("Single sign-on was turned on for {name}"),
         EventKind::IssuerRemoved => format!("Single sign-on was turned off for {name}"),
@@ -227,10 +229,20 @@ fn paragraphs(event: &Event) -> Vec<String> {
              the portal at once, and tell your provider."
         ),
         EventKind::ServerMoved => {
-            "The domain's MX records have changed. If the mailboxes have moved, the backup servers deliver to a server \
-             that nobody reads. The operator of the backup servers must run one of the commands below."
+            "The domain's MX records have changed. The backup servers cannot tell which server has the mailboxes now. \
+             Their operator must run one of the commands below."
                 .to_owned()
         }
+        EventKind::FirstMxChanged => format!(
+            "Queued mail still goes to the same mail server. That is right if only a filtering service has changed. If the \
+             mailboxes have moved, the operator of the backup servers must run: holdfast domain set {} --primary mx",
+            event.domain
+        ),
+        EventKind::DomainSkipped => format!(
+            "The backup servers defer its mail. To protect it, run: holdfast domain add {}. Otherwise have their MX records \
+             removed from its zone.",
+            event.domain
+        ),
         EventKind::ColleagueJoined => format!(
             "{account} has used an invitation at {from}. If you did not expect this, remove the account in the portal."
         ),
@@ -335,14 +347,19 @@ fn outage_report(event: &Event) -> Vec<String> {
 
 fn path(event: &Event) -> String {
     let page = match event.kind() {
-        _ if event.domain.is_empty() => return "/".to_owned(),
+        kind if event.domain.is_empty() || kind == EventKind::DomainSkipped => {
+            return "/".to_owned();
+        }
         // The advice in this event is about the inboxes.
         EventKind::ServerDown if !event.fix.is_empty() => "/inboxes",
         EventKind::BacklogDelivered | EventKind::ServerRefuses if event.refused > 0 => {
             "/mail?state=refused"
         }
         EventKind::ServerBack | EventKind::BacklogDelivered => "/outages",
-        EventKind::Unprotected | EventKind::Protected | EventKind::ServerMoved => "/dns",
+        EventKind::Unprotected
+        | EventKind::Protected
+        | EventKind::ServerMoved
+        | EventKind::FirstMxChanged => "/dns",
         EventKind::SourceFailed => "/recipients",
         EventKind::DeliveryPaused
         | EventKind::PauseReminder

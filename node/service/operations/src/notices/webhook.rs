@@ -336,6 +336,8 @@ fn data(event: &Event, text: &Text) -> Value {
         EventKind::DeliveryStalled => vec![queued, reason],
         EventKind::Unprotected
         | EventKind::ServerMoved
+        | EventKind::FirstMxChanged
+        | EventKind::DomainSkipped
         | EventKind::SourceFailed
         | EventKind::FeedFailed
         | EventKind::IssuerFailed => vec![reason],

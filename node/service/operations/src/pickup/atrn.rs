@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::accounts::{Authenticator, Credentials, NotSignedIn};
 use crate::pickup::receive_session::{RENEW_EVERY, ReceiveSession};
+use crate::watch::unanswered_mail;
 
 /// Concurrent connections. Each has a session, and a delivery while mail is sent.
 const CUSTOMERS_MAX: usize = 500;
@@ -258,6 +259,7 @@ impl Customer {
         } else if let Some(stop) = query::may_leave(view, domain, query::now(view)?)?.stop() {
             match stop {
                 Stop::Paused(_) => Some("delivery is paused; end the pause in the portal"),
+                Stop::Moved { .. } => Some("the domain's first MX has changed; ask your provider"),
             }
         } else if !query::pickup_acl(view, domain)?.include(self.peer.ip()) {
             Some("not from your address")
@@ -357,6 +359,12 @@ impl AtrnSession<'_> {
         if let Some(why) = denied.filter(|_| is_named || wanted.is_empty()) {
             return Reply::new(450, 7, 1, format!("ATRN request refused: {why}"));
         }
+        for domain in &wanted {
+            if let Err(error) = unanswered_mail::requeue(&self.service.cluster, domain).await {
+                return unreadable(error);
+            }
+        }
+        let view = self.service.cluster.view();
         let has_mail =
             |domain: &Domain| query::queued(&view, domain, None, 1).map(|h| !h.is_empty());
         let mut waiting = Vec::new();

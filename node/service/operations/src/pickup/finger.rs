@@ -126,7 +126,12 @@ async fn answer(
         }
         Ok(Pending::Started) => format!("{domain}: delivery was started a moment ago."),
         Ok(Pending::Uncounted) => format!("{domain}: delivery was started."),
-        Err(why @ (NotStarted::TooOften | NotStarted::NotAllowed | NotStarted::Paused)) => {
+        Err(
+            why @ (NotStarted::TooOften
+            | NotStarted::NotAllowed
+            | NotStarted::Paused
+            | NotStarted::Moved),
+        ) => {
             format!("{domain}: {why}.")
         }
         Err(why @ NotStarted::Unable(_)) => {

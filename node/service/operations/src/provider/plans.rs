@@ -177,6 +177,7 @@ mod tests {
             further: holdfast_ledger::PolicyChange::default(),
             grace: None,
             keep_finished_ms: 0,
+            has_keep_finished: false,
             send_recipients: 0,
             name: "basic".to_owned(),
             currency: "EUR".to_owned(),

@@ -4,6 +4,7 @@
 //! - Every node *surveys* the states of all domains, for `status`, the metrics and the console (`survey.rs`).
 //! - The leader's survey also finds what is new, and announces it as events (`news.rs`). The outbox sends them.
 //!   It also finds the pauses and the changes of a primary whose time has come, and the stalls that are outages.
+//!   Mail that has expired in an outage without a bounce is queued again at its end (`unanswered_mail.rs`).
 //! - The nodes share the reading of the customers' zones (`zones.rs`).
 
 mod changes;
@@ -12,6 +13,7 @@ mod month;
 mod news;
 mod outage_events;
 mod survey;
+pub(crate) mod unanswered_mail;
 pub mod zones;
 
 use std::sync::Arc;
@@ -132,7 +134,7 @@ async fn propose_due(cluster: &Cluster, due: Vec<Command>) {
             .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
             .await
         {
-            return tracing::debug!(%error, "a pause, a stall, a change of a primary or mail to keep was not recorded");
+            return tracing::debug!(%error, "work that a survey has found was not recorded");
         }
     }
 }

@@ -12,6 +12,7 @@ use holdfast_ledger::customers::notice::{Announced, Announcement, Event, EventKi
 use holdfast_ledger::{Command, KvError, KvRead, REPEAT_FACTOR, level, query};
 use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
 
+use super::unanswered_mail::UnansweredMail;
 use super::{Change, changes, outage_events};
 use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem, stall};
 
@@ -52,7 +53,8 @@ pub(super) struct News {
     before: Differences,
     differences: Differences,
     found: Vec<Announcement>,
-    /// Pauses, changes of a primary and stalls whose time has come, and refused mail to keep.
+    unanswered_mail: UnansweredMail,
+    /// Pauses, changes of a primary and stalls whose time has come, refused mail to keep, and mail to queue again.
     pub(super) due: Vec<Command>,
 }
 
@@ -74,6 +76,8 @@ impl News {
             .extend(crate::self_service::due(view, domain, state, now)?);
         self.due.extend(stall_to_record(view, domain, state, now)?);
         self.due.extend(state.keep_commands.iter().cloned());
+        self.due
+            .extend(self.unanswered_mail.due(view, domain, now)?);
         let known = query::announced(view, domain)?;
         let mut new = Announcement {
             domain: domain.clone(),

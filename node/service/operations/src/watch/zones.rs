@@ -1,7 +1,8 @@
 //! Reads the DNS of every domain: once a day, after the nodes' names have changed, and more often while it is wrong.
 //!
 //! Each domain ranks the nodes, and the first one checks its zone. If that node does not report in time, the next one
-//! does.
+//! does. A good zone has its own time of day, at which its primary is also asked whether it denies relaying. So a server
+//! with thousands of domains gets these sessions spread over the day.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +15,18 @@ use holdfast_context::service::members_hash;
 use holdfast_ledger::customers::notice::DOMAINS_PER_COMMAND_MAX;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::{Command, KvError, KvRead, Zone, ZoneCheck, ZoneRecord, level, query};
-use holdfast_mail::checkup::{Evidence, protection};
+use holdfast_mail::checkup::{Evidence, Sts, hosts_before_nodes, protection};
+use holdfast_mail::routing::sts::Mode;
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::dns::Resolver;
 use holdfast_system::ticker::Ticker;
+use holdfast_transport::primary::zone_requests::{CheckResult, ZoneRequests};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::PROPOSAL_TIME_MAX;
+use crate::domains::check::relay_denial::{self, RelayAnswer};
+use crate::domains::explain::primary_of;
 use crate::domains::setup::restored;
 use crate::domains::{check, moved};
 
@@ -32,12 +37,18 @@ const CHECK_GOOD_EVERY: Duration = Duration::from_secs(86_400);
 const RECHECK_MIN: Duration = Duration::from_secs(60);
 const RECHECK_MAX: Duration = Duration::from_secs(6 * 3600);
 
+/// A domain that has moved, or whose primary denies relaying, is checked again after this time.
+const RECHECK_PRIMARY: Duration = Duration::from_secs(3600);
+
 /// The time between the beginnings of two checks. Three nodes read 100,000 zones in half an hour.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 const CONCURRENT_CHECKS_MAX: usize = 64;
 const CHECK_TIME_MAX: Duration = Duration::from_secs(30);
 
 const BATCH_MAX: usize = 1_000;
+
+/// In a batch of up to so many zones, the primaries are asked at any time of day.
+const FEW_ZONES: usize = 16;
 
 /// Each node waits this much longer than the node that ranks before it.
 const RANK_DELAY: Duration = Duration::from_secs(60);
@@ -80,12 +91,36 @@ pub fn run(
                 ticker.after(sleep(delay)).await;
             }
         };
-        stop.run_until_cancelled(watching).await;
+        let both = futures::future::join(watching, serve_requests(&cluster));
+        stop.run_until_cancelled(both).await;
     })
 }
 
+/// Checks the zones whose records a delivery has found changed.
+async fn serve_requests(cluster: &Cluster) {
+    let requests = cluster.cache::<ZoneRequests>();
+    loop {
+        let waiting = stream::iter(requests.next().await);
+        let serving =
+            waiting.for_each_concurrent(CONCURRENT_CHECKS_MAX, |(domain, sessions)| async move {
+                let checked =
+                    check(cluster, cluster.resolver(), domain, &RelayAnswer::Unknown).await;
+                let failure = checked.zone.as_ref().err().cloned();
+                let result: CheckResult = match record(cluster, vec![checked]).await {
+                    Ok(()) => failure.map_or(Ok(()), Err),
+                    unrecorded => unrecorded,
+                };
+                for session in sessions {
+                    // The session may have stopped waiting.
+                    let _gone = session.send(result.clone());
+                }
+            });
+        serving.await;
+    }
+}
+
 /// Checks the domain now, because a person has asked. The error says why its state does not have the result.
-pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) -> Result<(), String> {
+pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) -> (RelayAnswer, CheckResult) {
     let is_judged = || -> Result<bool, KvError> {
         let view = cluster.view();
         let Some(record) = query::domain(&view, domain)? else {
@@ -97,13 +132,15 @@ pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) -> Result<(), 
         || !matches!(is_judged(), Ok(true))
         || !cluster.resolver().answers(RESOLVER_TIME_MAX).await
     {
-        return Ok(());
+        return (RelayAnswer::Unknown, Ok(()));
     }
     if !can_record(cluster) {
-        return Err("this node has no quorum, or is behind the others".to_owned());
+        let why = "this node has no quorum, or is behind the others".to_owned();
+        return (RelayAnswer::Unknown, Err(why));
     }
-    let checked = check(cluster, cluster.resolver(), domain.clone()).await;
-    record(cluster, vec![checked]).await
+    let answer = relay_denial::ask(cluster, domain).await;
+    let checked = check(cluster, cluster.resolver(), domain.clone(), &answer).await;
+    (answer, record(cluster, vec![checked]).await)
 }
 
 fn can_record(cluster: &Cluster) -> bool {
@@ -133,11 +170,12 @@ async fn check_due_zones(cluster: &Cluster, resolver: &Resolver, names: Names) -
         tracing::debug!("no zone is checked, because the name servers do not answer");
         return RESOLVER_DELAY;
     }
+    let are_few = due.len() <= FEW_ZONES;
     let paced = stream::iter(due).then(|domain| async {
         sleep(CHECK_EVERY).await;
         domain
     });
-    let checks = paced.map(|domain| check(cluster, resolver, domain));
+    let checks = paced.map(|domain| periodic_check(cluster, resolver, domain, are_few));
     let mut checks = Box::pin(checks.buffer_unordered(CONCURRENT_CHECKS_MAX));
     let mut is_done = false;
     while !is_done && can_record(cluster) {
@@ -160,7 +198,34 @@ async fn check_due_zones(cluster: &Cluster, resolver: &Resolver, names: Names) -
     Duration::ZERO
 }
 
-async fn check(cluster: &Cluster, resolver: &Resolver, domain: Domain) -> ZoneCheck {
+async fn periodic_check(
+    cluster: &Cluster,
+    resolver: &Resolver,
+    domain: Domain,
+    are_few: bool,
+) -> ZoneCheck {
+    let last = query::zone(&cluster.view(), &domain).ok().flatten();
+    let is_its_time = last.is_some_and(|it| daily_time(&domain, it.checked_at) <= cluster.time());
+    let mut checked = check(cluster, resolver, domain, &RelayAnswer::Unknown).await;
+    // A domain with a wrong zone is not protected anyway.
+    if let Ok(zone) = &mut checked.zone
+        && zone.fault.is_empty()
+        && (are_few || is_its_time)
+        && cluster.level() >= level::ZONE_FACTS
+        && let Ok(Some(primary)) = primary_now(&cluster.view(), &checked.domain)
+    {
+        let answer = relay_denial::ask(cluster, &checked.domain).await;
+        answer.record(primary, &zone.clone(), zone);
+    }
+    checked
+}
+
+async fn check(
+    cluster: &Cluster,
+    resolver: &Resolver,
+    domain: Domain,
+    answer: &RelayAnswer,
+) -> ZoneCheck {
     let members = members_hash(&cluster.members());
     let evidence = timeout(
         CHECK_TIME_MAX,
@@ -168,16 +233,8 @@ async fn check(cluster: &Cluster, resolver: &Resolver, domain: Domain) -> ZoneCh
     )
     .await;
     let evidence = evidence.unwrap_or_else(|_| Err("the DNS does not answer in time".to_owned()));
-    let zone = evidence.and_then(|evidence| {
-        let found = protection(&evidence)?;
-        let (fault, fix) = found.fault.map(|it| (it.what, it.fix)).unwrap_or_default();
-        Ok(Zone {
-            nodes: found.nodes,
-            fault,
-            fix,
-            ..first_mx_facts(cluster, &evidence).map_err(|error| error.to_string())?
-        })
-    });
+    let zone =
+        evidence.and_then(|evidence| zone_of(&cluster.view(), &evidence, answer, cluster.time()));
     ZoneCheck {
         domain,
         zone,
@@ -185,14 +242,72 @@ async fn check(cluster: &Cluster, resolver: &Resolver, domain: Domain) -> ZoneCh
     }
 }
 
-fn first_mx_facts(cluster: &Cluster, evidence: &Evidence) -> Result<Zone, KvError> {
-    let view = cluster.view();
-    Ok(match query::domain(&view, &evidence.domain)? {
-        Some(record) if cluster.level() >= level::MOVED_SERVERS => {
-            moved::observe(evidence, moved::history(&view, &record)?)
-        }
-        _ => Zone::default(),
+/// What the cluster records about a zone.
+pub(super) fn zone_of(
+    view: &dyn KvRead,
+    evidence: &Evidence,
+    answer: &RelayAnswer,
+    now: Timestamp,
+) -> Result<Zone, String> {
+    let found = protection(evidence)?;
+    let (fault, fix) = found.fault.map(|it| (it.what, it.fix)).unwrap_or_default();
+    Ok(Zone {
+        nodes: found.nodes,
+        fault,
+        fix,
+        ..further_facts(view, evidence, answer, now).map_err(|error| error.to_string())?
     })
+}
+
+/// A zone with only the facts that depend on the last check.
+fn further_facts(
+    view: &dyn KvRead,
+    evidence: &Evidence,
+    answer: &RelayAnswer,
+    now: Timestamp,
+) -> Result<Zone, KvError> {
+    let level = query::level(view)?;
+    let record = query::domain(view, &evidence.domain)?;
+    let Some(record) = record.filter(|_| level >= level::MOVED_SERVERS) else {
+        return Ok(Zone::default());
+    };
+    let mut zone = moved::observe(evidence, query::zone_of_primary(view, &record)?);
+    if level >= level::ZONE_FACTS {
+        let before = query::zone(view, &record.name)?.and_then(|it| it.zone);
+        let before = before.unwrap_or_default();
+        zone.first_mx = hosts_before_nodes(evidence);
+        answer.record(primary_of(view, &record)?, &before, &mut zone);
+        match &evidence.mta_sts {
+            Sts::Policy(policy) if policy.mode == Mode::Enforce => {
+                (zone.sts_hosts, zone.sts_until_ms) =
+                    (policy.mx.clone(), now.plus(policy.max_age).0);
+            }
+            // RFC 8461 section 5.1: a cached policy applies until it expires, even if its record is gone.
+            Sts::None | Sts::Unknown(_) | Sts::Unusable(_) if now.0 < before.sts_until_ms => {
+                (zone.sts_hosts, zone.sts_until_ms) = (before.sts_hosts, before.sts_until_ms);
+            }
+            _ => {}
+        }
+    }
+    Ok(zone)
+}
+
+fn primary_now(view: &dyn KvRead, domain: &Domain) -> Result<Option<String>, KvError> {
+    let record = query::domain(view, domain)?;
+    record.map(|record| primary_of(view, &record)).transpose()
+}
+
+/// The first time after `after` at which the clock shows the domain's own time of day.
+fn daily_time(domain: &Domain, after: Timestamp) -> Timestamp {
+    let day = CHECK_GOOD_EVERY.as_millis() as u64;
+    let mut hash = [0; 8];
+    let mut hasher = blake3::Hasher::new();
+    hasher
+        .update(domain.as_str().as_bytes())
+        .finalize_xof()
+        .fill(&mut hash);
+    let of_day = u64::from_be_bytes(hash) % day;
+    Timestamp(after.0 + day - (after.0 + day - of_day) % day)
 }
 
 async fn record(cluster: &Cluster, checks: Vec<ZoneCheck>) -> Result<(), String> {
@@ -221,7 +336,14 @@ fn due(
             continue;
         }
         let zone = query::zone(view, &record.name)?;
-        let at = zone.map_or(record.created_at, |zone| next_check(&zone, names));
+        let at = match zone {
+            // The check that has found the move was below feature level 11, so the mail is not kept yet.
+            Some(zone) if is_unheeded_move(view, &record, &zone)? => {
+                zone.checked_at.plus(SEARCH_DELAY_MIN)
+            }
+            Some(zone) => next_check(&record.name, &zone, names),
+            None => record.created_at,
+        };
         if at > now || record.name.as_str() == DRILL_DOMAIN {
             continue;
         }
@@ -235,22 +357,36 @@ fn due(
     Ok(found.into_iter().take(BATCH_MAX).map(|it| it.3).collect())
 }
 
-fn next_check(record: &ZoneRecord, names: Names) -> Timestamp {
-    let is_good = record
-        .zone
-        .as_ref()
-        .is_some_and(|zone| zone.fault.is_empty());
-    let delay = if is_good && record.error.is_none() {
-        CHECK_GOOD_EVERY
-    } else {
+fn is_unheeded_move(
+    view: &dyn KvRead,
+    record: &query::DomainRecord,
+    checked: &ZoneRecord,
+) -> Result<bool, KvError> {
+    Ok(
+        (checked.zone.as_ref()).is_some_and(|zone| !zone.moved_to.is_empty())
+            && query::level(view)? >= level::ZONE_FACTS
+            && query::moved_to(view, record)?.is_some()
+            && query::policy(view, &record.name)?.stop.is_none(),
+    )
+}
+
+fn next_check(domain: &Domain, record: &ZoneRecord, names: Names) -> Timestamp {
+    let zone = record.zone.as_ref();
+    let is_good = zone.is_some_and(|zone| zone.fault.is_empty());
+    let daily = daily_time(domain, record.checked_at);
+    let regular = if !is_good || record.error.is_some() {
         let since = if is_good {
             record.read_at
         } else {
             record.since
         };
-        (record.checked_at.since(since) / 4).clamp(RECHECK_MIN, RECHECK_MAX)
+        let delay = (record.checked_at.since(since) / 4).clamp(RECHECK_MIN, RECHECK_MAX);
+        record.checked_at.plus(delay)
+    } else if zone.is_some_and(|zone| !zone.moved_to.is_empty() || !zone.relay_denial.is_empty()) {
+        daily.min(record.checked_at.plus(RECHECK_PRIMARY))
+    } else {
+        daily
     };
-    let regular = record.checked_at.plus(delay);
     if record.members == names.hash || record.error.is_some() {
         regular
     } else {

@@ -147,6 +147,7 @@ fn obstacle(
 ) -> Result<Option<(Reason, String)>, KvError> {
     let reason = match query::may_leave(view, domain, now)? {
         Leaving::Stopped(Stop::Paused(pause)) => Reason::Paused { until: pause.until },
+        Leaving::Stopped(Stop::Moved { .. }) => Reason::Moved,
         Leaving::Rehearsal => Reason::Rehearsal,
         Leaving::NotSignedIn => Reason::NotSignedIn,
         Leaving::Cleared(_) => {

@@ -14,6 +14,8 @@ pub enum Reason {
     Paused {
         until: Timestamp,
     },
+    /// The domain's first MX is no longer its primary.
+    Moved,
     Rehearsal,
     /// The domain gets its mail only during a receive session.
     NotSignedIn,
@@ -75,6 +77,7 @@ impl Reason {
     pub(super) fn stop(self) -> Option<&'static str> {
         match self {
             Self::Paused { .. } => Some("delivery is paused"),
+            Self::Moved => Some("the domain's first MX is now another server"),
             Self::Rehearsal => Some("this is a rehearsal of a restore, which sends no mail"),
             Self::NotSignedIn => Some("no account is signed in to receive the domain's mail"),
             _ => None,
@@ -86,6 +89,7 @@ impl Reason {
         match self {
             Self::Untried => "untried",
             Self::Paused { .. } => "paused",
+            Self::Moved => "moved",
             Self::Rehearsal => "rehearsal",
             Self::NotSignedIn => "not_signed_in",
             Self::Down(_) => "down",

@@ -127,6 +127,7 @@ fn each_recipient_has_its_own_reply() {
         verdict,
         reply: reply.into(),
         is_by_filter: false,
+        is_client_named: false,
     });
     state.enter(Command::Settle {
         domain: domain(NAME),

@@ -120,9 +120,10 @@ impl Wording<'_> {
         };
         match self.to.reason {
             Reason::Untried => self.queued_and("and waiting for its turn"),
-            stopped @ (Reason::Paused { .. } | Reason::Rehearsal | Reason::NotSignedIn) => {
-                self.queued(stopped.stop().unwrap_or_default())
-            }
+            stopped @ (Reason::Paused { .. }
+            | Reason::Moved
+            | Reason::Rehearsal
+            | Reason::NotSignedIn) => self.queued(stopped.stop().unwrap_or_default()),
             Reason::Down(how) => self.queued(&self.server_does(Meaning::Unreached(how))),
             Reason::Deferred(meaning) => self.queued(&self.server_does(meaning)),
             Reason::InDoubt => self.queued(&format!(
@@ -191,6 +192,9 @@ impl Wording<'_> {
         };
         Some(match self.to.reason {
             Reason::Paused { until } => format!("The pause ends in {}.", self.until(until)),
+            Reason::Moved => {
+                "It is delivered when the operator has named the right server.".to_owned()
+            }
             Reason::NotSignedIn => "It is delivered when one signs in.".to_owned(),
             Reason::Down(_) if schedule.may_be_fetched => {
                 "It is delivered when the server is back, or fetches its mail.".to_owned()

@@ -583,5 +583,6 @@ fn outcome(choices: &mut Choices<'_>, now: u64) -> AttemptResult {
         },
         reply: "said".into(),
         is_by_filter: choices.below(8) == 0,
+        is_client_named: false,
     }
 }

@@ -7,6 +7,7 @@ use holdfast_admin_proto::{
     Route as ShownRoute, RouteSetRequest, Shortened,
 };
 use holdfast_mail::Domain;
+use holdfast_operations::domains::explain::BY_MX;
 use holdfast_operations::domains::settings::RECIPIENTS_MAX;
 use holdfast_proto::ledger::Policy;
 use holdfast_recipient_files as files;
@@ -115,22 +116,14 @@ impl Difference {
     ) -> Result<(), Failure> {
         let new = Shown::default();
         let before = known.unwrap_or(&new);
-        let primary = entry.primary.clone().unwrap_or_default();
+        let usual = self.is_new && !entry.settings.first_mx();
+        let primary = entry.primary.clone().or(usual.then(|| BY_MX.to_owned()));
+        let primary = primary.unwrap_or_default();
         if self.is_new && !entry.name.as_str().contains('.') {
             let why = "the domain is new, and its name has no dot";
             return Err(Failure::new(failed, why)
                 .exit(Exit::Usage)
                 .fix("write the whole name, such as example.org"));
-        }
-        if self.is_new && primary.is_empty() {
-            return Err(
-                Failure::new(failed, "the domain is new, and has no primary")
-                    .exit(Exit::Usage)
-                    .fix(format!(
-                        "write: primary = \"mail.{}:25\"; or add --primary mx",
-                        entry.name
-                    )),
-            );
         }
         let subscription = changed_subscription(&entry.subscription, before);
         let changed = changed_settings(&entry.settings, before);
@@ -205,7 +198,7 @@ impl Difference {
         }
         let old = known.and_then(|known| known.route.clone());
         let old = old.unwrap_or_else(|| ShownRoute {
-            tls: "opportunistic".to_owned(),
+            tls: "auto".to_owned(),
             ..ShownRoute::default()
         });
         let mut asked = entry.route.clone();
@@ -473,7 +466,7 @@ mod tests {
     #[test]
     fn a_route_is_told_key_by_key() {
         let old = ShownRoute {
-            tls: "opportunistic".to_owned(),
+            tls: "auto".to_owned(),
             ..ShownRoute::default()
         };
         let new = ShownRoute {
@@ -493,7 +486,7 @@ mod tests {
             [
                 "client_certificate: no -> yes",
                 "login: none -> backup",
-                "tls: opportunistic -> verified"
+                "tls: auto -> verified"
             ]
         );
     }

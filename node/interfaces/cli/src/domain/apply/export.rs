@@ -127,10 +127,7 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
     };
     add("name", to_unicode(&shown.name).into_owned());
     add("primary", shown.primary.clone());
-    let mut own = shown.own.unwrap_or_default();
-    // A domain that is added from the file would not have this default.
-    let defers = shown.policy.is_some_and(|it| it.defer_unlisted());
-    own.defer_unlisted = own.defer_unlisted.or(defers.then_some(true));
+    let own = shown.own.unwrap_or_default();
     for (name, text) in flags::texts(&own) {
         add(name, text);
     }
@@ -141,7 +138,7 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
         add("extra_steps", shown.extra_steps.to_string());
     }
     let usual = route::as_json(&Route {
-        tls: "opportunistic".to_owned(),
+        tls: "auto".to_owned(),
         ..Route::default()
     });
     let set = shown.route.as_ref().map(route::as_json);

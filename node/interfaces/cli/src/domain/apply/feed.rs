@@ -198,7 +198,7 @@ fn print_domain(
         });
     } else if !reply.is_list_on {
         lines.push(format!(
-            "The list has no effect yet. To turn it on: holdfast domain set {name} --recipients listed --unlisted defer"
+            "The list has no effect yet. To turn it on: holdfast domain set {name} --recipients listed"
         ));
     }
     let done = match (reply.is_new, is_changed(reply), dry_run) {

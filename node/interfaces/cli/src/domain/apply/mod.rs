@@ -49,7 +49,7 @@ pub(crate) struct Apply {
     /// A shorter queue lifetime applies to the queued mail of the file's domains now, without the one-day grace period
     #[arg(long)]
     expire_now: bool,
-    /// Reject mail for the names that the file's lists lose or have lost. Not for a scheduled run: a failed export
+    /// Stop accepting mail for the names that the file's lists lose or have lost. Not for a scheduled run: a failed export
     /// would lose mail
     #[arg(long)]
     confirm_removal: bool,

@@ -264,7 +264,7 @@ grün.example;;;;;Defer;192.0.2.0/24
             ),
             (
                 "[[domain]]\nname = \"a.example\"\ntls = \"always\"\n",
-                "line 3: tls = \"always\": not one of `opportunistic`, `required`, `verified`",
+                "line 3: tls = \"always\": not one of `auto`, `opportunistic`, `required`, `verified`",
             ),
             (
                 "[[domain]]\nname = \"a.example\"\nlisted = [\"ann@b.example\"]\n",

@@ -43,7 +43,7 @@ pub(crate) struct Recipients {
     /// Clear the list before anything is added
     #[arg(long)]
     clear: bool,
-    /// Reject mail for the names that the list loses or has lost. Without this, a list that loses most of its
+    /// Stop accepting mail for the names that the list loses or has lost. Without this, a list that loses most of its
     /// names at once keeps accepting them
     #[arg(long)]
     confirm_removal: bool,
@@ -268,16 +268,13 @@ async fn change(
     }
     output.lines(&lines)?;
     if added > 0 && !asked.dry_run {
-        warn_about_list(client, &asked.name, is_import).await;
+        warn_about_list(client, &asked.name).await;
     }
     Ok(())
 }
 
-pub(super) const LACKS_GROUPS: &str = "once the list has a name, mail for unlisted names is rejected. An export of users has no groups such as \
-    info@, and may have no aliases: add them to the list. With `domain set --unlisted defer`, a missing name bounces no mail";
-
-/// Warns if the list has no effect, or if it has one and comes from a file.
-async fn warn_about_list(client: &mut Client, domain: &str, is_import: bool) {
+/// Warns if the list has no effect.
+async fn warn_about_list(client: &mut Client, domain: &str) {
     // The change has succeeded, so an error here costs only the warning.
     let Ok(shown) = client.domain_get(by_name(domain)).await else {
         return;
@@ -286,10 +283,8 @@ async fn warn_about_list(client: &mut Client, domain: &str, is_import: bool) {
     if !policy.listed_only() && !policy.verify() {
         eprintln!(
             "The list has no effect yet: mail for any recipient is accepted. To accept mail only for those \
-             listed: holdfast domain set {domain} --recipients listed --unlisted defer"
+             listed: holdfast domain set {domain} --recipients listed"
         );
-    } else if policy.listed_only() && !policy.defer_unlisted() && is_import {
-        eprintln!("warning: {LACKS_GROUPS}");
     }
 }
 

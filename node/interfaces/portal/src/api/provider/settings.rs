@@ -26,6 +26,7 @@ impl Settings {
     pub(super) fn in_effect(policy: &PolicyChange, own: &PolicyChange) -> Self {
         Self::from_policy(&PolicyChange {
             defer_unlisted: own.defer_unlisted,
+            ask_primary: own.ask_primary,
             ..*policy
         })
     }

@@ -267,7 +267,7 @@ fn is_chosen_without_effect(portal: &Portal, domain: &Domain) -> Result<bool, Pr
     let view = portal.cluster.view();
     Ok(
         Mode::from_policy(&query::policy(&view, domain)?) == Mode::Listed
-            && !recipients::is_list_in_force(&view, domain)?,
+            && !query::is_list_in_force(&view, domain)?,
     )
 }
 

@@ -22,6 +22,7 @@ fn idle() -> DomainStatus {
         primary: "mx:25".to_owned(),
         by_mx: false,
         has_list: false,
+        defers_senders: false,
         tally: Tally::default(),
         charged: Counts::default(),
         quota_usage: Counts::default(),

@@ -11,7 +11,6 @@ use holdfast_mail::address::to_unicode;
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span_in_words;
 use holdfast_mail::{Timestamp, Unreached};
-use holdfast_operations::domains::moved;
 use holdfast_operations::domains::mx_coverage::{MxCoverage, is_host_of};
 use holdfast_operations::domains::state::Audience;
 use holdfast_transport::primary::health;
@@ -137,7 +136,7 @@ fn own_server(
     if health::leaves(policy) == Leaves::Delivered {
         let is_read = query::zone(view, &record.name)?.is_some_and(|it| it.zone.is_some());
         if is_read && !by_mx && !policy.first_mx {
-            facts.push(match moved::history(view, record)? {
+            facts.push(match query::zone_of_primary(view, record)? {
                 Some(zone) if zone.moved_to.is_empty() => Fine.says(IN_DNS),
                 Some(_) => Lacking.says("No longer the first MX"),
                 // That is normal behind a filtering service.

@@ -71,6 +71,7 @@ pub(crate) async fn deliver(replica: &Replica, messages: &[MessageId]) {
             verdict: AttemptStatus::Delivered,
             reply: "250 2.0.0 taken".into(),
             is_by_filter: false,
+            is_client_named: false,
         });
         let settle = Command::Settle {
             domain: domain.clone(),

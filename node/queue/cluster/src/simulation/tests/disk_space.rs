@@ -42,6 +42,7 @@ impl Simulation {
             verdict,
             reply: reply.into(),
             is_by_filter: false,
+            is_client_named: false,
         }];
         assert_eq!(
             self.enter(Command::Settle {

@@ -19,7 +19,7 @@ const ENTRIES_MAX: u64 = 10_000;
 /// The audit's names for a person who follows a confirmation link, and for automatic actions. They are part of the
 /// stored format, and no account can have them.
 pub const MAILBOX_OWNER: &str = "the owner of the mailbox";
-const CLUSTER: &str = "the cluster";
+pub const CLUSTER: &str = "the cluster";
 
 /// Entries of one customer, and of all fetched lists, in each part. Operators are few, and their entries must stay
 /// longest.

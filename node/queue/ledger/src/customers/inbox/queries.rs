@@ -128,7 +128,7 @@ pub(crate) fn away(kv: &dyn KvRead, domain: &Domain) -> Result<Option<proto::Awa
 /// Whether the domain's primary is down, or its delivery is paused.
 pub fn is_away(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
     let is_down = query::running_outage(kv, domain)?.is_some();
-    Ok(is_down || query::policy(kv, domain)?.stop.is_some())
+    Ok(is_down || query::policy(kv, domain)?.pause().is_some())
 }
 
 /// The account in whose name a key can be mailed to the inbox's private address.

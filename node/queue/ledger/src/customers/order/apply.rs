@@ -141,6 +141,9 @@ pub(crate) fn prove(tx: &mut Tx<'_>, name: &Domain, code: &str) -> Result<Reply,
     };
     domain::apply::set_route(tx, name, &route)?;
     domain::apply::set_policy(tx, name, terms.policy)?;
+    if query::level(tx.kv)? >= crate::level::FIRST_PRIMARIES {
+        domain::apply::note_first_primary(tx, name)?;
+    }
     let subscription = plan::apply::Subscription {
         plan: Some(&terms.plan),
         extra_steps: Some(extra_steps),

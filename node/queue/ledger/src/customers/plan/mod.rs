@@ -62,6 +62,8 @@ pub struct Plan {
     pub ping: bool,
     /// How long mail that ends undelivered can be redelivered.
     pub keep_finished_ms: u64,
+    /// That time is set, and is not the default.
+    pub has_keep_finished: bool,
     /// Outside recipients of an account in an hour. Zero: no limit.
     pub send_recipients: u64,
     /// The settings that a plan has only if it sets them.
@@ -104,6 +106,7 @@ impl Plan {
             full_for_good: plan.full_for_good.unwrap_or(false),
             probe_ms: plan.probe_ms.unwrap_or(ms(PROBE_DEFAULT)),
             ping: plan.ping.unwrap_or(false),
+            has_keep_finished: plan.keep_finished_ms.is_some(),
             keep_finished_ms: plan.keep_finished_ms.unwrap_or(ms(KEEP_FINISHED_DEFAULT)),
             send_recipients: plan.send_recipients.unwrap_or(SEND_RECIPIENTS_DEFAULT),
             grace: None,

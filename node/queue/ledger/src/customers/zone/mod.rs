@@ -1,7 +1,9 @@
 //! What the cluster knows about a domain's DNS.
 
 pub(crate) mod apply;
+pub(crate) mod moved;
 pub(crate) mod queries;
+pub(crate) mod skipped;
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;

@@ -8,6 +8,7 @@ use super::policy::changed;
 use crate::customers::cancellation::retirement;
 use crate::customers::notice::target;
 use crate::customers::submission::sent;
+use crate::customers::zone::moved;
 use crate::customers::{account, allowance, colleague, inbox, order, plan, suspension, usage};
 use crate::mail::probation::health;
 use crate::mail::queue::counts;
@@ -71,6 +72,18 @@ pub(crate) fn set(
     tx.kv.delete(&tables::reach(domain));
     verify_cache::apply::forget_negative(tx.kv, domain, tx.now)?;
     tx.domain_changed(domain);
+    moved::update(tx, domain)?;
+    Ok(Reply::Done)
+}
+
+pub(crate) fn note_first_primary(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
+    let Some(record) = query::domain(tx.kv, domain)? else {
+        return refuse(Refusal::UnknownDomain);
+    };
+    let key = tables::policy(domain);
+    let mut row: proto::PolicyRow = row::get(tx.kv, &key)?.unwrap_or_default();
+    row.first_primary_ms = record.created_at.0;
+    row::put(tx.kv, &key, &row);
     Ok(Reply::Done)
 }
 
@@ -152,6 +165,7 @@ fn change_policy(
         grace::apply::put_policy(tx, domain, &row)?;
         outage::apply::apply_policy(tx, domain)?;
         tx.policy_changed(domain);
+        moved::update(tx, domain)?;
     }
     Ok(Reply::Done)
 }
@@ -176,6 +190,7 @@ pub(crate) fn set_route(tx: &mut Tx<'_>, domain: &Domain, route: &Route) -> Resu
     // The primary was not tried with this route yet.
     tx.kv.delete(&tables::reach(domain));
     tx.domain_changed(domain);
+    moved::update(tx, domain)?;
     Ok(Reply::Done)
 }
 

@@ -14,7 +14,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::query::Counts;
 use crate::row::unreadable;
-use crate::{KvError, KvRead, Policy, WhileUp, query, row, tables};
+use crate::{KvError, KvRead, Policy, Stop, WhileUp, query, row, tables};
 
 /// Hosts of one domain that may have queued mail at once. Any sender can invent names, and each host has its own
 /// queue and connections.
@@ -77,10 +77,13 @@ pub(crate) fn accepting_parent(kv: &dyn KvRead, name: &Domain) -> Result<Option<
     Ok(None)
 }
 
-/// The policy for a host. It has no address verification, and its mail is always queued.
+/// The policy for a host. It has no address verification, and its mail is always queued. Its mail does not go to the
+/// primary, so a move does not stop it.
 pub(crate) fn policy_of_host(policy: Policy) -> Policy {
     Policy {
         verify: false,
+        ask_primary: false,
+        stop: policy.pause().map(Stop::Paused),
         while_up: WhileUp::Relay,
         ..policy
     }

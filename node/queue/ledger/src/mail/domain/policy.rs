@@ -16,6 +16,9 @@ pub(crate) const LIFETIME_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600)
 /// How long the content of mail that was not delivered is kept, by default. A week has a working day for everyone.
 pub(crate) const KEEP_FINISHED_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// How long mail is kept by default that has expired unanswered, and whose sender cannot be told.
+const KEEP_UNANSWERED_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3600);
+
 /// For so long after a change of the primary, delivered mail is kept for so long. The new primary may be the wrong one.
 const RECOVERY_TIME: Duration = Duration::from_secs(24 * 3600);
 
@@ -58,6 +61,8 @@ pub struct Policy {
     pub listed_only: bool,
     /// Whether a recipient who is not listed gets 451 instead of 550.
     pub defer_unlisted: bool,
+    /// Whether a primary that answers is asked about a recipient who is on no list.
+    pub ask_primary: bool,
     /// The recipient delimiter, as in `joe+lists`. `None`: there are no address extensions.
     pub delimiter: Option<char>,
     /// Whether recipients are verified at the primary (address verification).
@@ -89,13 +94,15 @@ pub struct Policy {
     pub send_recipients: Option<u64>,
     /// How long mail that ends undelivered can be redelivered. A change applies to mail that ends later.
     pub keep_finished: Duration,
+    /// The same for mail that expires without a bounce before the primary has answered it. Derived from `keep_finished`.
+    pub keep_unanswered: Duration,
     /// How long delivered mail can be redelivered. Zero: its content is not kept.
     pub keep_delivered: Duration,
     /// Whether delivered mail stays readable while inboxes are on.
     pub keep_readable: bool,
     /// How long delivered mail stays readable in inboxes. Derived from `keep_readable` and `reading`.
     pub readable_for: Duration,
-    /// Whether the nodes are meant to be the domain's best MX hosts. Only the advice about its zone depends on this.
+    /// Whether the nodes are meant to be the domain's best MX hosts. Then they accept mail while the primary is up.
     pub first_mx: bool,
     /// A shorter outage makes no event.
     pub notify_after: Duration,
@@ -112,19 +119,20 @@ pub struct Policy {
     pub cancelled: Option<Timestamp>,
     /// No mail is delivered, and none expires. This is state, not a setting.
     pub stop: Option<Stop>,
-    /// When the last suspension or pause ended. The lifetime of queued mail restarted then.
+    /// When the last suspension, pause or move ended. The lifetime of queued mail restarted then.
     pub resumed_at: Timestamp,
     /// The last change of the primary. This is state, not a setting.
     pub primary_changed_at: Option<Timestamp>,
+    /// When the domain got its first primary, unless `keep_delivered` is set. This is state, not a setting.
+    pub first_primary_at: Option<Timestamp>,
 }
 
 /// What becomes of mail that arrives while the primary is up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WhileUp {
     /// It is accepted, and delivered at once.
-    #[default]
     Relay,
-    /// The sender is asked to use the primary.
+    /// The sender is asked to use a host that the zone lists before the nodes, if one answers.
     Defer,
     /// The sender's session is passed through to the primary, which answers itself.
     Pass,
@@ -164,9 +172,10 @@ impl Policy {
             quota_messages: limit(policy.quota_messages),
             full_for_good: policy.full_for_good.unwrap_or(false),
             listed_only: policy.listed_only.unwrap_or(false),
-            // No better MX would reject a typo, so its sender would wait for days.
-            defer_unlisted: (policy.defer_unlisted)
-                .unwrap_or(policy.defer_unlisted_by_default() && !policy.first_mx()),
+            defer_unlisted: policy.defer_unlisted.unwrap_or(true),
+            // An operator who has chosen to accept any recipient gets that.
+            ask_primary: (policy.ask_primary)
+                .unwrap_or(policy.listed_only != Some(false) || policy.verify()),
             signed_in_only: policy.signed_in_only.unwrap_or(false),
             at_host: policy.at_host.unwrap_or(false),
             delimiter: policy.delimiter.map_or(Some('+'), |point| {
@@ -182,6 +191,7 @@ impl Policy {
             while_up: match (policy.pass, policy.defer) {
                 (Some(true), _) => WhileUp::Pass,
                 (_, Some(true)) => WhileUp::Defer,
+                (_, None) if !policy.first_mx() => WhileUp::Defer,
                 _ => WhileUp::Relay,
             },
             ping: policy.ping.unwrap_or(false),
@@ -196,6 +206,8 @@ impl Policy {
             send_recipients: limit(policy.send_recipients.or(Some(SEND_RECIPIENTS_DEFAULT))),
             keep_finished: (policy.keep_finished_ms)
                 .map_or(KEEP_FINISHED_DEFAULT, Duration::from_millis),
+            keep_unanswered: (policy.keep_finished_ms)
+                .map_or(KEEP_UNANSWERED_DEFAULT, Duration::from_millis),
             keep_delivered: Duration::from_millis(policy.keep_delivered_ms.unwrap_or(0)),
             keep_readable: policy.keep_readable.unwrap_or(true),
             readable_for: Duration::ZERO,
@@ -207,6 +219,7 @@ impl Policy {
             stop: None,
             resumed_at: Timestamp(0),
             primary_changed_at: None,
+            first_primary_at: None,
         }
     }
 
@@ -230,6 +243,7 @@ impl Policy {
             listed_only: Some(self.listed_only),
             defer_unlisted: Some(self.defer_unlisted),
             defer_unlisted_by_default: None,
+            ask_primary: Some(self.ask_primary),
             delimiter: Some(self.delimiter.map_or(0, u32::from)),
             verify: Some(self.verify),
             yes_ms: ms(Some(self.yes)),
@@ -278,7 +292,7 @@ impl Policy {
 
     /// How long mail that is delivered at this time can be redelivered.
     pub fn keep_delivered_at(&self, now: Timestamp) -> Duration {
-        match self.primary_changed_at {
+        match self.primary_changed_at.max(self.first_primary_at) {
             Some(at) if now.since(at) < RECOVERY_TIME => self.keep_delivered.max(RECOVERY_TIME),
             _ => self.keep_delivered,
         }
@@ -286,7 +300,10 @@ impl Policy {
 
     /// For display only. `query::may_leave` decides whether mail is delivered.
     pub fn pause(&self) -> Option<Pause> {
-        self.stop.map(|Stop::Paused(pause)| pause)
+        match self.stop? {
+            Stop::Paused(pause) => Some(pause),
+            Stop::Moved { .. } => None,
+        }
     }
 
     pub(crate) fn is_expiry_stopped(&self) -> bool {

@@ -10,8 +10,8 @@ use crate::customers::inbox::{READABLE_FOR, Reading};
 use crate::query::{page_start, plan};
 use crate::row::unreadable;
 use crate::{
-    Grace, KvError, KvRead, Pause, Policy, PolicyChange, Primary, Route, level, query, row, tables,
-    wire,
+    Grace, KvError, KvRead, Pause, Policy, PolicyChange, Primary, Route, Stop, level, query, row,
+    tables, wire,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,8 +81,7 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
             None => Ok(Policy::default()),
         };
     };
-    let mut own = row.policy.unwrap_or_default();
-    own.defer_unlisted = own.defer_unlisted.or(row.may_lack_groups.then_some(true));
+    let own = row.policy.unwrap_or_default();
     let plan = match row.plan.as_str() {
         "" => None,
         name => plan(kv, name)?,
@@ -94,7 +93,14 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         _ if row.reading => Reading::On,
         _ => Reading::Off,
     };
-    let filled = plan.map_or(own, |plan| plan.fill(own, row.extra_steps));
+    let filled = plan.map_or(own, |plan| {
+        let mut filled = plan.fill(own, row.extra_steps);
+        // The default differs for mail that has expired unanswered.
+        if !plan.has_keep_finished {
+            filled.keep_finished_ms = own.keep_finished_ms;
+        }
+        filled
+    });
     let is_readable = reading == Reading::On
         && filled.keep_readable != Some(false)
         && query::level(kv)? >= level::PEOPLE;
@@ -107,9 +113,12 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         },
         grace: Grace::longest(row.grace.map(Grace::from_row), of_plan),
         suspended: query::time(row.suspended_ms),
-        stop: row.pause.map(Pause::from).map(crate::Stop::Paused),
+        stop: (row.pause.map(Pause::from).map(Stop::Paused))
+            .or(query::time(row.moved_ms).map(|since| Stop::Moved { since })),
         resumed_at: Timestamp(row.resumed_ms),
         primary_changed_at: query::time(row.primary_changed_ms),
+        first_primary_at: query::time(row.first_primary_ms)
+            .filter(|_| filled.keep_delivered_ms.is_none()),
         ..Policy::from_proto(&filled)
     }
     .cancelled_at(query::time(row.cancelled_ms)))

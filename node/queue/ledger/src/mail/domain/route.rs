@@ -32,7 +32,7 @@ impl Primary {
     }
 }
 
-/// The default is SMTP to the configured host, with TLS if the host offers it.
+/// The default is SMTP to the configured host, with TLS and XCLIENT if the host offers them.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Route {
     /// Mail goes to the hosts that the MX records name before the cluster's, not to the configured host.
@@ -58,12 +58,22 @@ pub use proto::ClientInfo;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum RouteTls {
+    /// TLS as the domain's MTA-STS and DANE demand it for its MX hosts, or else where it is offered.
     #[default]
+    Auto,
+    /// TLS where it is offered.
     Opportunistic,
     /// TLS with any certificate.
     Required,
     /// TLS with a certificate that is valid for the host's name.
     Verified,
+}
+
+impl RouteTls {
+    /// Whether the route itself lets mail go in clear text.
+    pub fn is_optional(self) -> bool {
+        matches!(self, Self::Auto | Self::Opportunistic)
+    }
 }
 
 /// Leaves the secret out, because logs and the audit show this text.
@@ -73,7 +83,9 @@ impl std::fmt::Debug for Route {
             if self.by_mx { "mx" } else { "host" },
             if self.lmtp { "lmtp" } else { "smtp" },
             match self.tls {
-                RouteTls::Opportunistic => "tls opportunistic",
+                // The audit stores this text, so entries of level 10 must give the same words as they did then.
+                RouteTls::Auto => "tls opportunistic",
+                RouteTls::Opportunistic => "tls opportunistic without policies",
                 RouteTls::Required => "tls required",
                 RouteTls::Verified => "tls verified",
             },
@@ -95,7 +107,8 @@ impl std::fmt::Debug for Route {
             f.write_str(", hosts directly")?;
         }
         match self.client_info {
-            ClientInfo::None => {}
+            ClientInfo::Auto => {}
+            ClientInfo::Never => f.write_str(", without clients")?,
             ClientInfo::Xclient => f.write_str(", clients by XCLIENT")?,
             ClientInfo::Proxy => f.write_str(", clients by PROXY")?,
         }
@@ -109,7 +122,7 @@ impl std::fmt::Debug for Route {
 impl Route {
     /// Whether the settings are valid: a login or pinned key needs TLS, and LMTP uses no MX (RFC 2033 section 5).
     pub fn is_sound(&self) -> bool {
-        let encrypted = self.tls != RouteTls::Opportunistic;
+        let encrypted = !self.tls.is_optional();
         let short = |text: &str| {
             (1..=LOGIN_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
         };
@@ -124,6 +137,7 @@ impl Route {
             by_mx: self.by_mx,
             lmtp: self.lmtp,
             tls: match self.tls {
+                RouteTls::Auto => proto::RouteTls::Auto,
                 RouteTls::Opportunistic => proto::RouteTls::Opportunistic,
                 RouteTls::Required => proto::RouteTls::Required,
                 RouteTls::Verified => proto::RouteTls::Verified,
@@ -141,9 +155,8 @@ impl Route {
 
     pub(crate) fn from_proto(route: proto::Route) -> Result<Self, Undecodable> {
         let tls = match route.tls() {
-            proto::RouteTls::Opportunistic if route.tls != 0 => {
-                return Err(Undecodable::unknown("TLS"));
-            }
+            proto::RouteTls::Auto if route.tls != 0 => return Err(Undecodable::unknown("TLS")),
+            proto::RouteTls::Auto => RouteTls::Auto,
             proto::RouteTls::Opportunistic => RouteTls::Opportunistic,
             proto::RouteTls::Required => RouteTls::Required,
             proto::RouteTls::Verified => RouteTls::Verified,

@@ -1,6 +1,8 @@
 //! Writes the rows of finished mail, together with their two indexes and their counts. Also expires and evicts them.
 
-use holdfast_mail::{Domain, MessageId, Timestamp};
+use std::time::Duration;
+
+use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::Rank;
@@ -8,12 +10,15 @@ use crate::customers::allowance;
 use crate::mail::message;
 use crate::row::unreadable;
 use crate::{
-    BATCH_BYTES, Content, Finished, FinishedCounts, Kv, KvError, KvRead, Metered, Reply, Seq, Tx,
-    level, query, row, tables,
+    BATCH_BYTES, Content, Ended, Finished, FinishedCounts, Kv, KvError, KvRead, Metered, Reply,
+    Seq, Tx, level, query, row, tables,
 };
 
 /// Finished messages that one Sweep or eviction changes, so that it does not delay the commands after it.
 pub const SWEEP_FINISHED_MAX: usize = 500;
+
+/// Missed mail stays listed until a person dismisses it. After its time, it is looked at again at this interval.
+const MISSED_LISTED_FOR: Duration = Duration::from_secs(24 * 3600);
 
 /// Adds recipients to the domain's row of their message. If the row exists, the later deadlines apply.
 pub(crate) fn add(kv: &mut dyn Kv, owner: &Domain, mut new: Finished) -> Result<(), KvError> {
@@ -150,7 +155,11 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<bool, KvError> {
         let old = room.take(tx.kv, owner, *seq)?;
         let mut new = old.clone();
         if old.listed_until <= tx.now {
-            new.recipients.clear();
+            if raises_alarm(tx.kv, owner, &old)? {
+                new.listed_until = tx.now.plus(MISSED_LISTED_FOR);
+            } else {
+                new.recipients.clear();
+            }
         }
         new.content = Content::Removed;
         replace(tx.kv, owner, &old, &new)?;
@@ -164,6 +173,14 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<bool, KvError> {
         row::put(tx.kv, tables::FINISHED_SWEPT, &swept);
     }
     Ok(more)
+}
+
+/// Whether the mail is missed, and its domain still has a customer who can see that.
+fn raises_alarm(kv: &dyn KvRead, owner: &Domain, mail: &Finished) -> Result<bool, KvError> {
+    Ok(mail.recipients.iter().any(Ended::is_missed)
+        && query::level(kv)? >= level::UNANSWERED_MAIL
+        && query::domain(kv, owner)?.is_some()
+        && !mutant("missed-mail-ends-by-time"))
 }
 
 /// Removes content, in the order of `ranks` and then of its time, until no more than `content_bytes` are left.

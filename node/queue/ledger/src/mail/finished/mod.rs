@@ -46,6 +46,8 @@ pub struct Ended {
     pub is_dismissed: bool,
     /// The mail has expired after a working server deferred it, and that raises no alert.
     pub is_routine: bool,
+    /// The mail has expired before the primary had answered it. Without a bounce, it is kept for the primary's return.
+    pub is_unanswered: bool,
 }
 
 /// Whether a finished message can be delivered again.
@@ -61,11 +63,13 @@ pub enum Content {
 }
 
 /// The order in which content is evicted from a full disk. The numbers are part of keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rank {
     Delivered = 0,
     SenderNotified = 1,
     Refused = 2,
+    /// It waits for the primary's return, and its sender expects no bounce.
+    Unanswered = 4,
     /// Never evicted: the cluster has the only copy, or the content is gone already.
     Never = 3,
 }
@@ -73,16 +77,22 @@ pub(crate) enum Rank {
 impl Rank {
     /// The recipient has the mail, or the sender knows that it has not arrived.
     pub(crate) const COPIES: [Self; 2] = [Self::Delivered, Self::SenderNotified];
-    pub(crate) const EVICTABLE: [Self; 3] = [Self::Delivered, Self::SenderNotified, Self::Refused];
-    pub(crate) const ALL: [Self; 4] = [
+    pub(crate) const EVICTABLE: [Self; 4] = [
         Self::Delivered,
         Self::SenderNotified,
         Self::Refused,
+        Self::Unanswered,
+    ];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Delivered,
+        Self::SenderNotified,
+        Self::Refused,
+        Self::Unanswered,
         Self::Never,
     ];
 
-    fn from_fate(fate: &Fate) -> Self {
-        match fate {
+    fn of_recipient(to: &Ended) -> Self {
+        match &to.fate {
             Fate::Delivered => Self::Delivered,
             Fate::Bounced {
                 is_notified: true, ..
@@ -96,6 +106,7 @@ impl Rank {
                 ..
             } => Self::Refused,
             _ if holdfast_mail::mutant("everything-gives-way") => Self::Refused,
+            Fate::Dropped { .. } if to.is_unanswered && !to.fate.is_missed() => Self::Unanswered,
             Fate::Bounced { .. } | Fate::Dropped { .. } | Fate::Discarded { .. } => Self::Never,
         }
     }
@@ -122,10 +133,31 @@ impl Ended {
         is_expired && !self.is_dismissed && !self.is_routine
     }
 
+    /// Whether the mail is to be delivered when the primary returns: it has expired without any reply, and without a
+    /// bounce. That includes mail that has expired below feature level 11.
+    pub fn awaits_primary(&self) -> bool {
+        let is_expired = matches!(
+            self.fate,
+            Fate::Dropped {
+                cause: Cause::Expired,
+                ..
+            }
+        );
+        is_expired && !is_smtp_reply(&self.reply)
+    }
+
     /// Whether the recipient raises an alert, which a person can dismiss.
     pub fn is_unseen(&self) -> bool {
         self.is_missed() || self.is_expired()
     }
+}
+
+/// Whether a recorded answer is a server's reply, and not the text of a failed connection.
+pub(crate) fn is_smtp_reply(answer: &str) -> bool {
+    answer
+        .get(..3)
+        .is_some_and(|code| code.bytes().all(|it| it.is_ascii_digit()))
+        && answer.as_bytes().get(3).is_none_or(|it| b" -".contains(it))
 }
 
 impl Finished {
@@ -148,9 +180,9 @@ impl Finished {
 
     /// The rank of the recipient that needs the content most.
     pub(crate) fn rank(&self) -> Rank {
-        let ranks = self.recipients.iter().map(|to| Rank::from_fate(&to.fate));
-        let rank = ranks.max().filter(|_| self.has_content());
-        rank.unwrap_or(Rank::Never)
+        let has = |rank: &Rank| (self.recipients.iter()).any(|to| Rank::of_recipient(to) == *rank);
+        let rank = Rank::ALL.into_iter().rfind(has);
+        rank.filter(|_| self.has_content()).unwrap_or(Rank::Never)
     }
 
     /// The bytes of content that cannot be evicted.
@@ -234,6 +266,7 @@ impl Ended {
             state: self.fate.state().to_wire(),
             spam: self.is_spam,
             routine: self.is_routine,
+            unanswered: self.is_unanswered,
             dismissed: self.is_dismissed && !is_redelivery,
             missed_again: !self.is_dismissed && is_redelivery,
             ..proto::Ended::default()
@@ -278,6 +311,7 @@ impl Ended {
             reply: row.reply,
             is_spam: row.spam,
             is_routine: row.routine,
+            is_unanswered: row.unanswered,
             is_dismissed,
         })
     }

@@ -1,4 +1,4 @@
-//! The command Dispose, for finished mail: a person has it delivered again, dismisses its alert, or removes it.
+//! The command Dispose, for finished mail: it is delivered again, its alert is dismissed, or it is removed.
 
 use std::collections::BTreeMap;
 

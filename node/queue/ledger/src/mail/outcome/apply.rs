@@ -110,6 +110,7 @@ fn settle(
             at_ms: books.now.0,
             spam: is_spam(outcome, &before, books.level),
             awaits_round: false,
+            client_named: outcome.is_client_named,
             ..before
         };
         if !rows.queued.recipients.contains(&recipient) {

@@ -20,6 +20,8 @@ pub struct AttemptResult {
     pub reply: String,
     /// The reply is a filter's `5.7.x` after the content. A sender that is not proven gets no bounce for it.
     pub is_by_filter: bool,
+    /// The primary knew the original client, so its reply may be about that client and not about the node.
+    pub is_client_named: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +130,7 @@ impl AttemptResult {
             relayed: self.verdict == AttemptStatus::Relayed,
             spam: self.verdict == AttemptStatus::RefusedAsSpam,
             by_filter: self.is_by_filter,
+            client_named: self.is_client_named,
             of_recipient: self.verdict == AttemptStatus::RefusedRecipient,
         }
     }
@@ -156,6 +159,7 @@ impl AttemptResult {
             },
             reply: outcome.reply,
             is_by_filter: outcome.by_filter,
+            is_client_named: outcome.client_named,
         })
     }
 }

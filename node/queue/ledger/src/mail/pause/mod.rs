@@ -29,6 +29,10 @@ pub struct Pause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     Paused(Pause),
+    /// The domain's first MX is no longer its primary (`customers/zone/moved.rs`).
+    Moved {
+        since: Timestamp,
+    },
 }
 
 impl Stop {
@@ -36,6 +40,7 @@ impl Stop {
     pub fn refusal(self) -> crate::Refusal {
         match self {
             Self::Paused(_) => crate::Refusal::Paused,
+            Self::Moved { .. } => crate::Refusal::Moved,
         }
     }
 }

@@ -100,9 +100,8 @@ pub(crate) fn name_hash(name: &str) -> u32 {
     })
 }
 
-/// Whether the refusal of a recipient in address verification counts. Otherwise mail for a recipient that the primary
-/// has confirmed before (`is_known`) is accepted, and other mail is deferred. So for unknown recipients it counts after
-/// a time, even if the probation is endless.
+/// Whether the primary's probation is over for the refusal of a recipient in address verification. `is_known`: the
+/// primary has confirmed the recipient before. For other recipients it ends after a time, even if it is endless.
 pub fn verification_counts(
     probation: Probation,
     health: &PrimaryHealth,

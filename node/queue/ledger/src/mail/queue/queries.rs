@@ -58,7 +58,9 @@ pub struct QueueEntry {
     pub is_refused: bool,
     /// The primary has refused each recipient at some time. Its last answer may be a deferral.
     pub was_refused: bool,
-    /// A person has queued the finished message again.
+    /// The primary knew the original client when it last answered.
+    pub was_client_named: bool,
+    /// The finished message was queued again.
     pub is_redelivered: bool,
     /// When the primary first answered. `None`: it has not, or did so below feature level 10.
     pub first_answered_at: Option<Timestamp>,
@@ -352,6 +354,7 @@ pub(crate) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
             .last()
             .map(|it| it.first_codes.clone())
             .unwrap_or_default(),
+        was_client_named: row.answers.iter().any(|it| it.client_named),
         is_redelivered: row.reopened_seq != 0,
         seq: tables::seq_of(key)?,
         message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,

@@ -49,6 +49,15 @@ pub fn takes_mail_for(kv: &dyn KvRead, domain: &Domain, local: &str) -> Result<b
     Ok(recipients(kv, domain, None, 1)?.is_empty())
 }
 
+/// Whether the list decides who gets mail. A host has the list of its parent domain.
+pub fn is_list_in_force(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    let parent = host::parent_domain(kv, domain)?;
+    let domain = parent.as_ref().unwrap_or(domain);
+    Ok(policy(kv, domain)?.listed_only
+        && query::has_named_recipients(kv, domain)?
+        && !is_listed_or_lost(kv, domain, EVERYONE)?)
+}
+
 /// Whether exactly this name is on the list, or among its lost names. The name must be in lower case.
 pub fn is_listed_or_lost(kv: &dyn KvRead, domain: &Domain, name: &str) -> Result<bool, KvError> {
     Ok(NameSet::listed(domain).contains(kv, name)?

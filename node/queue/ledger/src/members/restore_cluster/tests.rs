@@ -210,6 +210,7 @@ impl Old {
                 verdict,
                 reply: "said".to_owned(),
                 is_by_filter: false,
+                is_client_named: false,
             }],
         });
     }

@@ -1,17 +1,22 @@
 //! The MTA-STS policies that this node has fetched (RFC 8461 section 5.1). A policy applies until its `max_age` is
-//! over, even if its record is gone or a new one cannot be fetched. They are in memory, so a restart forgets them.
+//! over, even if its record is gone or a new one cannot be fetched. They are in memory. The policy of a
+//! customer's domain is also in the record of its zone, which applies until this node has fetched one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_ledger::query;
 use holdfast_mail::routing::sts::{Mode, Policy};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
 use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::timeout;
+
+use crate::primary::zone_requests::ZoneRequests;
 
 const DOMAINS_MAX: usize = 4096;
 
@@ -28,7 +33,7 @@ pub(crate) struct Policies(Mutex<HashMap<Domain, Arc<tokio::sync::Mutex<CachedPo
 
 #[derive(Debug, Default)]
 struct CachedPolicy {
-    /// The policy, and when it expires.
+    /// The policy in any mode, and when it expires.
     policy: Option<(Arc<Policy>, Timestamp)>,
     /// The id at the last fetch. With that id, there is no fetch before this time.
     fetched: Option<(String, Timestamp)>,
@@ -38,6 +43,19 @@ impl Policies {
     /// The domain's policy, if it is to be enforced. `private`: its host may have a private address.
     pub(crate) async fn enforced(
         &self,
+        cluster: &Cluster,
+        resolver: &Resolver,
+        domain: &Domain,
+        private: bool,
+    ) -> Option<Arc<Policy>> {
+        let fetched = self.fetched(cluster, resolver, domain, private).await;
+        let policy = fetched.or_else(|| recorded(cluster, domain).map(Arc::new));
+        policy.filter(|policy| policy.mode == Mode::Enforce)
+    }
+
+    async fn fetched(
+        &self,
+        cluster: &Cluster,
         resolver: &Resolver,
         domain: &Domain,
         private: bool,
@@ -49,8 +67,9 @@ impl Policies {
         let id = id.ok().and_then(Result::ok).flatten();
         let mut known = self.entry(domain, id.is_some())?.lock_owned().await;
         let Some(id) = id.filter(|id| known.is_due(id, now())) else {
-            return known.enforced(now());
+            return known.valid(now());
         };
+        let cluster = cluster.clone();
         let resolver = resolver.clone();
         let domain = domain.clone();
         // The fetch has a task of its own, so that its result is cached even if the caller times out.
@@ -59,8 +78,14 @@ impl Policies {
             if let Err(why) = &fetched {
                 tracing::warn!(%domain, "the MTA-STS policy cannot be fetched, so only an earlier one counts: {why}");
             }
+            if let Ok(policy) = &fetched {
+                let enforced = (policy.mode == Mode::Enforce).then(|| policy.mx.clone());
+                if enforced != recorded(&cluster, &domain).map(|it| it.mx) {
+                    drop(ZoneRequests::ask(&cluster, &domain));
+                }
+            }
             known.set(id, fetched.ok(), now());
-            known.enforced(now())
+            known.valid(now())
         });
         fetching.await.ok()?
     }
@@ -75,13 +100,30 @@ impl Policies {
             return domains.get(domain).cloned();
         }
         if domains.len() >= DOMAINS_MAX {
-            let protects = |known: &CachedPolicy| known.enforced(now()).is_some();
+            let protects = |known: &CachedPolicy| {
+                known
+                    .valid(now())
+                    .is_some_and(|it| it.mode == Mode::Enforce)
+            };
             domains.retain(|_, known| known.try_lock().map_or(true, |it| protects(&it)));
             let spare = domains.len().saturating_sub(DOMAINS_MAX * 7 / 8);
             domains.extract_if(|_, _| true).take(spare).for_each(drop);
         }
         Some(domains.entry(domain.clone()).or_default().clone())
     }
+}
+
+/// The enforcing policy that the last check of the zone has found, unless it has expired.
+fn recorded(cluster: &Cluster, domain: &Domain) -> Option<Policy> {
+    let record = query::zone(&cluster.view(), domain);
+    let record = record.inspect_err(|error| tracing::error!("{error}"));
+    let zone = record.ok()??.zone?;
+    let max_age = Timestamp(zone.sts_until_ms).since(cluster.time());
+    (!max_age.is_zero()).then_some(Policy {
+        mode: Mode::Enforce,
+        mx: zone.sts_hosts,
+        max_age,
+    })
 }
 
 impl CachedPolicy {
@@ -95,12 +137,12 @@ impl CachedPolicy {
         if let Some(policy) = fetched {
             delay = (policy.max_age / 2).min(REFRESH_AFTER);
             let until = now.plus(policy.max_age);
-            self.policy = (policy.mode == Mode::Enforce).then(|| (Arc::new(policy), until));
+            self.policy = Some((Arc::new(policy), until));
         }
         self.fetched = Some((id, now.plus(delay)));
     }
 
-    fn enforced(&self, now: Timestamp) -> Option<Arc<Policy>> {
+    fn valid(&self, now: Timestamp) -> Option<Arc<Policy>> {
         let valid = self.policy.as_ref().filter(|(_, until)| now <= *until);
         valid.map(|(policy, _)| Arc::clone(policy))
     }
@@ -123,8 +165,8 @@ mod tests {
         assert!(known.is_due("2", hour(1)));
         known.set("2".into(), None, hour(1));
         assert!(!known.is_due("2", hour(1)) && known.is_due("2", hour(2)));
-        assert!(known.enforced(hour(99)).is_some() && known.enforced(hour(101)).is_none());
+        assert!(known.valid(hour(99)).is_some() && known.valid(hour(101)).is_none());
         known.set("2".into(), policy("testing"), hour(2));
-        assert!(known.enforced(hour(2)).is_none());
+        assert_eq!(known.valid(hour(2)).unwrap().mode, Mode::Testing);
     }
 }

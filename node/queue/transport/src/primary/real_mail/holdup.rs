@@ -74,7 +74,7 @@ impl RealMail<'_> {
         // Forwarding breaks SPF only for a sender whose SPF passed here. A 4xx says that the sender's DNS has failed.
         let is_about_sender = about == Subject::Us(Demand::SenderPolicy)
             && (envelope.proof() != Proof::Proven || reply.starts_with('4'))
-            || self.is_about_client(about, reply, envelope)?;
+            || self.is_about_client(about, row, envelope)?;
         Ok(match DeferralCause::classify(reply) {
             _ if is_about_sender => Holdup::Deferred(DeferralCause::Sender),
             _ if matches!(about, Subject::Us(_)) => Holdup::Nodes,
@@ -90,12 +90,14 @@ impl RealMail<'_> {
     fn is_about_client(
         &self,
         about: Subject,
-        reply: &str,
+        row: &QueueEntry,
         envelope: &Envelope,
     ) -> Result<bool, KvError> {
-        Ok(original_client::is_about_client(about, reply)
+        let always_names = |how| matches!(how, ClientInfo::Xclient | ClientInfo::Proxy);
+        Ok(original_client::is_about_client(about, &row.last_reply)
             && OriginalClient::from_envelope(envelope)
                 .is_some_and(|it| original_client::may_be_named(&it))
-            && query::route(self.view, self.domain)?.client_info != ClientInfo::None)
+            && (row.was_client_named
+                || always_names(query::route(self.view, self.domain)?.client_info)))
     }
 }

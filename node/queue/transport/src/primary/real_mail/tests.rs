@@ -134,6 +134,7 @@ impl Customer {
             verdict,
             reply: reply.to_owned(),
             is_by_filter: false,
+            is_client_named: false,
         });
     }
 

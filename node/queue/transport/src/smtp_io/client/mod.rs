@@ -65,6 +65,8 @@ pub struct Connection {
     /// The session is for mail of this client.
     client: Option<OriginalClient>,
     client_known: ClientKnown,
+    /// The route names the client only if the primary offers that.
+    pub(crate) is_client_optional: bool,
     round_trip: Duration,
     /// Another host or address is left to try.
     pub has_others: bool,
@@ -144,7 +146,7 @@ impl Connection {
     pub fn client_refusal(&self) -> Option<&str> {
         match &self.client_known {
             ClientKnown::AsWanted | ClientKnown::Unnamed | ClientKnown::Denied(_) => None,
-            ClientKnown::Unsupported(why) => Some(why),
+            ClientKnown::Unsupported(why) => (!self.is_client_optional).then_some(why),
         }
     }
 
@@ -295,6 +297,7 @@ impl Driver {
                     host: String::new(),
                     client: None,
                     client_known: ClientKnown::AsWanted,
+                    is_client_optional: false,
                     has_others: false,
                     chunking_failures: Arc::default(),
                     return_to: None,

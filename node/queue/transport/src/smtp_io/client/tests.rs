@@ -50,6 +50,7 @@ fn connection(stream: DuplexStream, wait_max: Duration) -> Connection {
         client: None,
         client_known: ClientKnown::AsWanted,
         round_trip: Duration::ZERO,
+        is_client_optional: false,
         has_others: false,
         chunking_failures: Arc::default(),
         return_to: None,

@@ -3,6 +3,7 @@
 mod all_nodes;
 pub(crate) mod certificates;
 mod new_primary;
+pub(crate) mod relay_denial;
 pub mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_context::Cluster;
-use holdfast_ledger::{ClientInfo, KvError, Member, WhileUp, query};
+use holdfast_ledger::{ClientInfo, KvError, Member, query};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{About, Evidence, Finding, Host, Mail, Weight, hosts_wanted, judge};
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
@@ -21,9 +22,8 @@ use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::{Destination, Unreachable};
 use holdfast_transport::primary::{health, mta_sts};
 
-use super::moved;
 use crate::readiness::mx_hosts;
-pub(crate) use new_primary::names_primary_or_node;
+pub(crate) use new_primary::{FedZone, fed_zone};
 pub use new_primary::{leads_to_us, names_a_node, primary_warning};
 
 /// How long a name server may take to answer at all.
@@ -79,7 +79,7 @@ pub(crate) async fn zone_evidence(
     let mut evidence = Evidence {
         domain: domain.clone(),
         is_first_mx: policy.first_mx && primary.is_some(),
-        was_primary_first: moved::history(&cluster.view(), &record)
+        was_primary_first: query::zone_of_primary(&cluster.view(), &record)
             .map_err(unreadable)?
             .is_some(),
         primary,
@@ -167,13 +167,6 @@ pub fn findings<'a>(
             _ => {}
         }
         found.extend(client_unknown);
-        if evidence.is_first_mx && policy.while_up == WhileUp::Defer {
-            found.push(Finding::warning(
-                "our nodes are first, but defer senders while the primary is up: all mail comes late"
-                    .to_owned(),
-                format!("`domain set {domain} --while-up relay`"),
-            ));
-        }
         if policy.first_mx && route.by_mx {
             found.push(Finding::warning(
                 "--first-mx has no effect, because the MX records name the primary".to_owned(),

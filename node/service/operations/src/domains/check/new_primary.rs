@@ -9,6 +9,7 @@ use holdfast_ledger::{KvError, Primary, query};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Host, is_null};
 use holdfast_mail::ip::ip_scope::is_public;
+use holdfast_mail::routing::route::Exchanger;
 use holdfast_net::dns::{Exchangers, ascii};
 use holdfast_transport::primary::dial::literal;
 use holdfast_transport::primary::hosts;
@@ -69,50 +70,76 @@ pub fn primary_warning<'a>(cluster: &'a Cluster, change: &Change) -> BoxFuture<'
     })
 }
 
-/// Whether one of the domain's MX records leads to this primary or to a node, by name or by address.
-///
+/// What the MX records of a domain say about the server that declares it in a feed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum FedZone {
+    /// That server or a node is a first MX.
+    Agrees,
+    /// These hosts are the first MX, and a node comes after them.
+    ListsNode {
+        first: String,
+    },
+    Unrelated,
+}
+
 /// # Errors
 /// The DNS does not say.
-pub(crate) async fn names_primary_or_node(
+pub(crate) async fn fed_zone(
     cluster: &Cluster,
     domain: &Domain,
     primary: &Primary,
-) -> Result<bool, Error> {
-    let answer = timeout(
-        MX_TIME_MAX,
-        compare_exchangers(cluster, domain, Some(primary)),
-    )
-    .await;
+) -> Result<FedZone, Error> {
+    let comparing = async {
+        let records = exchangers(cluster, domain).await?;
+        let best = records.iter().map(|mx| mx.preference).min();
+        let (first, others): (Vec<_>, Vec<_>) = records
+            .into_iter()
+            .partition(|mx| Some(mx.preference) == best);
+        Ok(if has_own_host(cluster, &first, Some(primary)).await? {
+            FedZone::Agrees
+        } else if has_own_host(cluster, &others, None).await? {
+            let first = Vec::from_iter(first.into_iter().map(|mx| mx.host)).join(" and ");
+            FedZone::ListsNode { first }
+        } else {
+            FedZone::Unrelated
+        })
+    };
+    let answer = timeout(MX_TIME_MAX, comparing).await;
     let answer = answer.unwrap_or_else(|_| Err("the DNS does not answer in time".to_owned()));
     answer.map_err(|why| Error::conflict(format!("its MX records cannot be checked: {why}")))
 }
 
 /// Whether one of the domain's MX records leads to a node. If the DNS does not say, the last check of the zone counts.
 pub async fn names_a_node(cluster: &Cluster, domain: &Domain) -> Result<bool, KvError> {
-    if let Ok(Ok(is_named)) = timeout(DNS_TIME_MAX, compare_exchangers(cluster, domain, None)).await
-    {
+    let comparing =
+        async { has_own_host(cluster, &exchangers(cluster, domain).await?, None).await };
+    if let Ok(Ok(is_named)) = timeout(DNS_TIME_MAX, comparing).await {
         return Ok(is_named);
     }
     let zone = query::zone(&cluster.view(), domain)?.and_then(|it| it.zone);
     Ok(zone.is_some_and(|it| !it.nodes.is_empty()))
 }
 
-async fn compare_exchangers(
+async fn exchangers(cluster: &Cluster, domain: &Domain) -> Result<Vec<Exchanger>, String> {
+    let found = cluster.resolver().exchangers(domain.as_str()).await;
+    let Exchangers::Mx(mut records) = found.map_err(|error| error.to_string())? else {
+        return Ok(Vec::new());
+    };
+    records.retain(|mx| !is_null(&mx.host));
+    Ok(records)
+}
+
+/// Whether one of the records leads to a node or to this primary, by name or by address.
+async fn has_own_host(
     cluster: &Cluster,
-    domain: &Domain,
+    records: &[Exchanger],
     primary: Option<&Primary>,
 ) -> Result<bool, String> {
-    let resolver = cluster.resolver();
-    let found = resolver.exchangers(domain.as_str()).await;
-    let Exchangers::Mx(records) = found.map_err(|error| error.to_string())? else {
+    if records.is_empty() {
         return Ok(false);
-    };
-    let theirs = Vec::from_iter(
-        records
-            .into_iter()
-            .map(|mx| mx.host)
-            .filter(|it| !is_null(it)),
-    );
+    }
+    let resolver = cluster.resolver();
+    let theirs = Vec::from_iter(records.iter().map(|mx| mx.host.clone()));
     let nodes = cluster.members().into_iter().map(|it| ascii(&it.smtp_name));
     let ours = Vec::from_iter(nodes.chain(primary.map(|it| ascii(&it.host))));
     if theirs

@@ -77,7 +77,8 @@ pub fn advice<'a>(
         });
         let members = cluster.members();
         let senders: Vec<String> = members.iter().map(|it| it.smtp_name.clone()).collect();
-        let by_mx = query::route(&view, domain)?.by_mx;
+        // After a move, the MX records name the customer's server, and the old primary must not get a record again.
+        let by_mx = query::route(&view, domain)?.by_mx || query::moved_to(&view, record)?.is_some();
         let primary = Domain::parse(&record.primary.host).map(|host| host.to_string());
         let primary = primary.as_deref().unwrap_or(&record.primary.host);
         let former = query::former_names(&view)?;
@@ -177,7 +178,7 @@ pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Zone
     Box::pin(async move {
         let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
         let mut silent = Vec::new();
-        let (all, stored) = tokio::join!(
+        let (all, (relay_answer, stored)) = tokio::join!(
             super::all_nodes::check_everywhere(cluster, domain),
             zones::check_now(cluster, domain)
         );
@@ -190,6 +191,9 @@ pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Zone
                 }
                 Err(why) => silent.push((node, why)),
             }
+        }
+        if let Some(denial) = relay_answer.finding() {
+            findings.insert(denial, vec![cluster.me().name.clone()]);
         }
         // The next periodic check may be hours away.
         if let Err(why) = stored {

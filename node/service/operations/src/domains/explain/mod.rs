@@ -9,11 +9,12 @@ use holdfast_ledger::{
     FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, KvError, KvRead, PickupAcl, Policy, PolicyChange,
     Primary, Probation, SenderCheck, Stop, WhileUp, kept_for, level,
 };
+use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::{bytes, span, span_in_words};
 use holdfast_mail::released::{down_reason, without_error_numbers};
 use holdfast_mail::{Domain, Sentence, Timestamp};
-use holdfast_transport::primary::health;
 use holdfast_transport::primary::real_mail::RealMail;
+use holdfast_transport::primary::{better_host, health};
 
 use super::recipients::loss_sentence;
 use super::state::Audience;
@@ -60,11 +61,13 @@ pub fn sentences(
     let session = query::receive_session(view, domain)?.filter(is_open);
     let hosts = hosts(view, domain)?;
     let real_mail = RealMail::read(view, domain, now)?;
+    let policy = query::policy(view, domain)?;
     let mut says = explain(&Facts {
         units,
         domain,
         primary: &destination(view, record)?,
-        policy: &query::policy(view, domain)?,
+        policy: &policy,
+        defers_senders: better_host::is_expected(view, domain, &policy)?,
         own: &query::own_policy(view, domain)?,
         plan: query::subscription(view, domain)?.as_ref(),
         refuses_real_mail: real_mail.refused_share()?.is_some()
@@ -160,6 +163,8 @@ struct Facts<'a> {
     domain: &'a Domain,
     primary: &'a str,
     policy: &'a Policy,
+    /// The zone lists a host before the nodes, and senders are deferred while it answers.
+    defers_senders: bool,
     /// The domain's own settings, which override those of the plan.
     own: &'a PolicyChange,
     /// The plan, with its extra steps.
@@ -196,6 +201,9 @@ fn explain(facts: &Facts<'_>) -> Vec<Sentence> {
             Some(Stop::Paused(_)) => {
                 "The domain is suspended, and delivery is paused. Queued mail does not expire."
             }
+            Some(Stop::Moved { .. }) => {
+                "The domain is suspended, and its first MX has changed. Queued mail waits, and does not expire."
+            }
             None => suspended,
         };
         let says = [
@@ -210,6 +218,11 @@ fn explain(facts: &Facts<'_>) -> Vec<Sentence> {
         Some(Stop::Paused(pause)) => {
             let effect = ". Mail is accepted and queued, also while the mail server is up, and none expires.";
             Sentence::from("Delivery is paused until ") + pause.until + effect
+        }
+        Some(Stop::Moved { .. }) => {
+            "The first MX is no longer the primary. Queued mail goes to neither, and none expires, until an operator \
+             names the primary."
+                .into()
         }
         None => arrival(facts).into(),
     };
@@ -310,9 +323,9 @@ fn arrival(facts: &Facts<'_>) -> String {
         domain.to_string()
     };
     let reach = facts.reach;
-    if reach.is_some_and(|reach| health::defers_senders(policy, reach, facts.clock)) {
+    if facts.defers_senders && reach.is_some_and(|reach| reach.down.is_none()) {
         return format!(
-            "A message for {to} gets 451 now, because the primary is up and the sender can reach it; {room}."
+            "A message for {to} gets 451 now if the first MX answers at its public address, so that the sender goes there; {room}."
         );
     }
     if reach.is_some_and(|reach| health::passes_through(policy, reach, facts.clock)) {
@@ -392,10 +405,11 @@ fn primary(facts: &Facts<'_>) -> String {
         ),
     };
     let then = match policy.while_up {
-        WhileUp::Relay => "While it is up, new mail is passed on at once",
-        WhileUp::Defer => {
-            "While it is up, senders get 451 and go there; a sender that cannot reach it comes back, and is accepted"
+        WhileUp::Defer if facts.defers_senders => {
+            "While a host that the zone lists before our servers answers, senders get 451 and go there; a sender that cannot \
+             reach it comes back, and is accepted"
         }
+        WhileUp::Relay | WhileUp::Defer => "While it is up, new mail is passed on at once",
         WhileUp::Pass => {
             "While it is up, senders get its own answers, and mail is queued if it gives none"
         }
@@ -406,6 +420,9 @@ fn primary(facts: &Facts<'_>) -> String {
     )
 }
 
+const REFUSED_RECIPIENTS: &str = "A recipient that it does not have gets 550, or 451 for a day after an outage, a pause or a \
+                                  change of the primary.";
+
 fn recipients(facts: &Facts<'_>) -> String {
     if facts.policy.verify {
         let anyone = if facts.takes_anyone {
@@ -413,26 +430,39 @@ fn recipients(facts: &Facts<'_>) -> String {
         } else {
             ""
         };
+        let refusals = if facts.policy.defer_unlisted {
+            format!(". {REFUSED_RECIPIENTS}")
+        } else {
+            let time = facts.units.span(facts.policy.no);
+            format!(
+                ", a negative one for {time}. Mail for a recipient that it does not have is rejected with 550."
+            )
+        };
         return format!(
-            "The primary is asked whether it has a recipient. A positive answer is cached for {}, a negative one for \
-             {}. Mail for a recipient that it does not have is rejected with 550. While it is down, mail for the \
-             recipients that it had is accepted, and mail for unknown ones gets 451.{anyone}",
+            "The primary is asked whether it has a recipient. A positive answer is cached for {}{refusals} While it is \
+             down, mail for the recipients that it had is accepted, and mail for unknown ones gets 451.{anyone}",
             facts.units.span(facts.policy.yes),
-            facts.units.span(facts.policy.no),
         );
     }
-    match (facts.policy.listed_only, facts.listed) {
+    let policy = facts.policy;
+    let is_rejected = policy.listed_only && facts.listed > 0 && !policy.defer_unlisted;
+    let asks = policy.ask_primary && health::leaves(policy) == Leaves::Delivered && !is_rejected;
+    let rule = match (facts.policy.listed_only, facts.listed) {
         (false, _) => "Mail for any recipient is accepted.",
         (true, 0) => "Mail for any recipient is accepted, because the list of recipients is empty.",
         (true, _) if facts.is_list_partial => {
-"Mail for a recipient who is not listed gets 451, because the list may lack groups. Its sender tries again."
-}
+            "Mail for a recipient who is not listed gets 451, because the list may lack groups. Its sender tries again."
+        }
         (true, _) if facts.policy.defer_unlisted => {
             "Mail for a recipient who is not listed is deferred with 451. Its sender tries again, until the primary answers."
         }
         (true, _) => "Mail for a recipient who is not listed is rejected with 550.",
+    };
+    if asks {
+        format!("{rule} But while the primary answers, it is asked first. {REFUSED_RECIPIENTS}")
+    } else {
+        rule.to_owned()
     }
-    .to_owned()
 }
 
 fn lifetime(facts: &Facts<'_>) -> String {
@@ -467,8 +497,15 @@ fn kept(facts: &Facts<'_>) -> String {
             facts.units.span(time)
         ),
     };
+    let unanswered = match facts.policy.keep_unanswered {
+        Duration::ZERO => String::new(),
+        time if facts.level < level::UNANSWERED_MAIL => {
+            unanswered(facts, time.min(facts.policy.keep_finished))
+        }
+        time => unanswered(facts, time),
+    };
     format!(
-        "Mail that ends undelivered {}. Delivered mail {}.",
+        "Mail that ends undelivered {}.{unanswered} Delivered mail {}.",
         kept(facts.policy.keep_finished),
         kept(
             facts
@@ -476,6 +513,13 @@ fn kept(facts: &Facts<'_>) -> String {
                 .keep_delivered_at(facts.clock)
                 .max(facts.policy.readable_for)
         )
+    )
+}
+
+fn unanswered(facts: &Facts<'_>, kept: Duration) -> String {
+    format!(
+        " If it has expired in an outage without a bounce, it is delivered when the primary returns within {}.",
+        facts.units.span(kept)
     )
 }
 

@@ -7,8 +7,8 @@ use futures::future::BoxFuture;
 use holdfast_cluster::ProposeError;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
-    Command, KvError, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX,
-    Refusal, is_collapse, is_wipe, level, query,
+    Command, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, Refusal,
+    is_collapse, is_wipe, level, query,
 };
 use holdfast_mail::readable::count;
 use holdfast_mail::{Domain, MessageId, Timestamp};
@@ -58,30 +58,12 @@ impl Mode {
     }
 }
 
-/// Whether the list decides who gets mail.
-pub fn is_list_in_force(view: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
-    Ok(query::policy(view, domain)?.listed_only
-        && query::has_named_recipients(view, domain)?
-        && !query::is_listed_or_lost(view, domain, EVERYONE)?)
-}
-
-/// Turns on the list of a customer or of a feed. Such a list can be incomplete, so other names are deferred by default.
+/// Turns on the list of a customer.
 pub async fn use_list(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
-    if cluster.level() < level::DEFER_UNLISTED {
-        let is_first_mx = query::policy(&cluster.view(), domain)?.first_mx;
-        return use_list_below_level_10(cluster, person, domain, !is_first_mx).await;
-    }
-    let (domain, change) = (domain.clone(), list_with_safe_default());
+    let (domain, change) = (domain.clone(), Mode::Listed.change());
     person
         .execute(cluster, Command::SetPolicy { domain, change })
         .await
-}
-
-pub(super) fn list_with_safe_default() -> PolicyChange {
-    PolicyChange {
-        defer_unlisted_by_default: Some(true),
-        ..Mode::Listed.change()
-    }
 }
 
 /// Chooses between 451 and 550 for a list that is on.
@@ -91,9 +73,6 @@ pub async fn set_unlisted(
     domain: &Domain,
     defers: bool,
 ) -> Result<(), Error> {
-    if cluster.level() < level::DEFER_UNLISTED {
-        return use_list_below_level_10(cluster, person, domain, defers).await;
-    }
     let change = PolicyChange {
         defer_unlisted: Some(defers),
         ..PolicyChange::default()
@@ -102,25 +81,6 @@ pub async fn set_unlisted(
     person
         .execute(cluster, Command::SetPolicy { domain, change })
         .await
-}
-
-async fn use_list_below_level_10(
-    cluster: &Cluster,
-    person: &Person,
-    domain: &Domain,
-    defers: bool,
-) -> Result<(), Error> {
-    let domain = domain.clone();
-    let command = if cluster.level() >= level::PARTIAL_LISTS {
-        Command::UseRecipientList {
-            domain,
-            has_groups: !defers,
-        }
-    } else {
-        let change = Mode::Listed.change();
-        Command::SetPolicy { domain, change }
-    };
-    person.execute(cluster, command).await
 }
 
 /// A change of a domain's list. The names are as [`parse`] returns them.

@@ -91,7 +91,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "keep-finished",
         value: "TIME",
         help: "How long undelivered finished mail is kept for `mail redeliver`, outside the quota: up to 365d; \
-               `none` [unless set: 7d]",
+               `none` [unless set: 7d, and 30d if it has expired unanswered and without a bounce]",
         key: "keep_finished_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.keep_finished_ms,
@@ -105,7 +105,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "keep-delivered",
         value: "TIME",
         help: "How long delivered mail is kept, to deliver it again after the primary was restored from a backup: up \
-               to 365d; `none` [unless set: none]",
+               to 365d; `none` [unless set: none, but 1d on a new domain's first day]",
         key: "keep_delivered_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.keep_delivered_ms,
@@ -205,8 +205,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "unlisted",
         value: "WHAT",
         help: "The answer for a recipient who is not listed: `defer` (451), so that an outdated list bounces no mail, or \
-               `reject` (550). A list that a feed or the portal turns on begins with `defer`, except for a first MX \
-               [unless set: reject]",
+               `reject` (550), which also trusts the primary's cached and early refusals [unless set: defer]",
         key: "unlisted",
         kind: Kind::Word {
             words: &["defer", "reject"],
@@ -220,6 +219,14 @@ pub static SETTINGS: &[Setting] = &[
                 ..PolicyChange::default()
             },
         },
+    },
+    Setting {
+        name: "ask-primary",
+        value: "WHETHER",
+        help: "Before accepting mail while the primary answers, ask it about a recipient who is on no list [unless \
+               set: yes, or no with `--recipients any`]",
+        key: "ask_primary",
+        kind: Kind::YesNo(|policy| &mut policy.ask_primary),
     },
     Setting {
         name: "delimiter",
@@ -308,8 +315,9 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "while-up",
         value: "WHAT",
-        help: "While the primary is up: `relay` mail to it at once; `defer` senders (451), so that they go there; or \
-               `pass` their sessions through, so that the primary answers itself [unless set: relay]",
+        help: "While the primary is up: `defer` senders (451) if a host before the nodes answers, so that they go there; \
+               `relay` mail to it at once; or `pass` their sessions through, so that the primary answers itself \
+               [unless set: defer, or relay with `--first-mx yes`]",
         key: "while_up",
         kind: Kind::Word {
             words: &["relay", "defer", "pass"],
@@ -563,11 +571,6 @@ pub fn together(changes: impl IntoIterator<Item = PolicyChange>) -> PolicyChange
         debug_assert!(merged.is_ok());
     }
     all
-}
-
-/// Whether a domain with these settings of its own answers 451 for a name that is not listed.
-pub fn defers_unlisted(own: &PolicyChange) -> bool {
-    holdfast_ledger::Policy::from_proto(own).defer_unlisted
 }
 
 /// The settings in a change, as people type them: `lifetime 10d, recipients listed`.

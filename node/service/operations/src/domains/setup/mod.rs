@@ -297,7 +297,6 @@ mod tests {
             "ignoreip = 127.0.0.1/8 ::1 192.0.2.1 198.51.100.1 2001:db8::1",
             "fail2ban-client reload",
             "smtpd_authorized_xclient_hosts = 192.0.2.1, 198.51.100.1, [2001:db8::1]",
-            "holdfast domain set a.example --tell-client xclient",
             "    hostname_map = [\"mx1.ours.example\"];",
         ] {
             assert!(postfix.lines().any(|it| it == line), "{postfix}");

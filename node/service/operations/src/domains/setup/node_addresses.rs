@@ -199,7 +199,7 @@ fn published_name<'a>(hosts: impl Iterator<Item = &'a str>) -> String {
 pub fn are_known_to(view: &dyn KvRead, record: &DomainRecord) -> Result<bool, KvError> {
     let route = query::route(view, &record.name)?;
     let is_hosted = !route.by_mx && Product::of_host(&record.primary.host).is_some();
-    Ok(is_hosted || route.client_info != ClientInfo::None)
+    Ok(is_hosted || matches!(route.client_info, ClientInfo::Xclient | ClientInfo::Proxy))
 }
 
 /// A node that joins or leaves, by the name in its greeting.

@@ -20,15 +20,14 @@ use holdfast_ledger::customers::allowance::{self, Allowance};
 use holdfast_ledger::customers::notice::shown_address;
 use holdfast_ledger::customers::server_change;
 use holdfast_ledger::query::{self, Hosts, Reach};
-use holdfast_ledger::{
-    Command, KvError, KvRead, Member, Order, Pause, Policy, Stop, ZoneRecord, level,
-};
+use holdfast_ledger::{Command, KvError, KvRead, Member, Order, Pause, Policy, ZoneRecord, level};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_transport::primary::health;
 use holdfast_transport::primary::real_mail::RefusedShare;
 
+use super::check::relay_denial;
 use super::contract::proof;
 use super::mx_coverage::MxCoverage;
 use super::setup::restored;
@@ -144,7 +143,8 @@ impl<'a> States<'a> {
                 }
                 state.mx = MxCoverage::read(view, domain, &self.members, &zone.nodes)?;
             }
-            let mut zone = self.zone(checked)?;
+            let denial = relay_denial::problem(view, &record, checked.as_ref())?;
+            let mut zone = self.zone(checked)?.or(denial.filter(|_| is_delivered));
             if zone.is_some() && restored::leaves_zone_alone(view, &record, self.now)? {
                 let why = restored::WHY.to_owned();
                 zone = Some(Problem {
@@ -189,11 +189,8 @@ impl<'a> States<'a> {
         } else if let Some(order) = query::order(view, domain)? {
             state = DomainState::of_order(&order);
         }
-        match policy.stop {
-            Some(Stop::Paused(Pause { since, until, .. })) => {
-                state.add(Some(since), Kind::Paused { until })
-            }
-            None => {}
+        if let Some(Pause { since, until, .. }) = policy.pause() {
+            state.add(Some(since), Kind::Paused { until });
         }
         if let Some(Reach {
             down: Some(why),
@@ -217,7 +214,7 @@ impl<'a> States<'a> {
         if query::counts(view, domain)?.messages > 0 {
             self.open_mail(domain, &policy, reach.as_ref(), &mut state)?;
         }
-        if policy.stop.is_none() {
+        if policy.pause().is_none() {
             self.mail_of_hosts(domain, &policy, &mut state)?;
         }
         if mutant("outage-is-green") {
@@ -311,7 +308,13 @@ impl<'a> States<'a> {
             && quota::is_small(bytes)
             && !quota::is_tiny(policy)
         {
-            state.add(None, Kind::QuotaSmall { bytes });
+            state.add(
+                None,
+                Kind::QuotaSmall {
+                    bytes,
+                    for_good: policy.full_for_good,
+                },
+            );
         }
         Ok(())
     }

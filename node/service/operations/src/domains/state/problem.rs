@@ -94,6 +94,8 @@ pub enum Kind {
         to: String,
         primary: String,
         has_login: bool,
+        /// Below feature level 11, mail still goes to the primary.
+        keeps_mail: bool,
     },
     Paused {
         until: Timestamp,
@@ -150,6 +152,7 @@ pub enum Kind {
     /// A short message fits into the quota, but one with a usual attachment does not.
     QuotaSmall {
         bytes: u64,
+        for_good: bool,
     },
     BoundReached(Bound),
     /// A webhook has answered 410.
@@ -334,6 +337,9 @@ return Sentence::from("The domain is cancelled, and accepts no new mail. What is
                 let change = format!(" on, all mail goes to the server {to}, as {account} has asked.");
                 return Sentence::from("From ") + *due_at + change;
             }
+            Self::Moved { to, primary, keeps_mail: true, .. } => format!(
+                "The first MX is now {to}, and no longer {primary}. Queued mail goes to neither, and none expires."
+            ),
             Self::Moved { to, primary, .. } => format!("The first MX is now {to}, but queued mail still goes to {primary}."),
             Self::Paused { until } => {
                 return Sentence::from("Delivery is paused until ") + *until + ". New mail is queued, and none expires.";
@@ -365,9 +371,10 @@ return Sentence::from("The domain is cancelled, and accepts no new mail. What is
                 span(*lifetime)
             ),
             Self::QuotaHigh { percent } => format!("The quota is {percent}% full."),
-            Self::QuotaSmall { bytes } => format!(
-                "The quota is only {}, so each larger message bounces to its sender.",
-                exact_bytes(*bytes)
+            Self::QuotaSmall { bytes, for_good } => format!(
+                "The quota is only {}, so each larger message {}.",
+                exact_bytes(*bytes),
+                if *for_good { "bounces to its sender" } else { "stays with its sender" }
             ),
             Self::BoundReached(bound) => bound_text(*bound),
             Self::Unchecked { why } => {

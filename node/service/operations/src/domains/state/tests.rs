@@ -252,7 +252,7 @@ fn refusals_change_the_colour_only_where_real_mail_flows() {
 fn an_answer_about_a_spammer_does_not_speak_for_the_domain() {
     const NO_PTR: &str = "450 4.7.25 Client host rejected: cannot find your hostname";
     for (client_info, expected) in [
-        (ClientInfo::None, "red: refuses_nodes"),
+        (ClientInfo::Auto, "red: refuses_nodes"),
         (ClientInfo::Xclient, "green:"),
     ] {
         let mut ledger = protected();
@@ -498,6 +498,7 @@ pub(crate) fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) 
         verdict,
         reply: reply.to_owned(),
         is_by_filter: false,
+        is_client_named: false,
     }];
     ledger.enter(Command::Settle {
         domain: domain(NAME),

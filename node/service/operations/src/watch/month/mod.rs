@@ -5,23 +5,25 @@
 //! ledger, the domain's state and the notices are the product's. `nodes.rs` stands in for the delivery, whose rounds
 //! have a simulation of their own (`node/queue/delivery/src/tests/half_well/`).
 //!
-//! `rules.rs` judges. `HOLDFAST_MONTH_SEEDS=100` plays more seeds.
+//! `twin/` plays a month with and without the nodes in the zone. `rules.rs` judges this one. `HOLDFAST_MONTH_SEEDS=100` plays more seeds.
 
 mod mail;
 mod nodes;
 mod rules;
 mod server;
 mod trouble;
+mod twin;
 
 use std::time::Duration;
 
 use holdfast_fixtures::ledger::{TestState, domain};
-use holdfast_ledger::{Command, PolicyChange, level};
+use holdfast_ledger::{AttemptStatus, Command, PolicyChange, level};
+use holdfast_mail::{MessageId, Timestamp};
 
 use super::news::News;
 use crate::domains::state::tests::state_of;
 use mail::{FULL_MAILBOX, Letter};
-use nodes::Nodes;
+use nodes::{Nodes, Receiver};
 use rules::Rules;
 use server::Server;
 use trouble::Trouble;
@@ -147,8 +149,8 @@ impl Month {
             }
             self.nodes.review(&mut self.ledger);
             if !is_down {
-                self.nodes
-                    .deliver(&mut self.ledger, &mut self.server, &mut self.rules);
+                let mut receiver = (&mut self.server, &mut self.rules);
+                self.nodes.deliver(&mut self.ledger, &mut receiver);
             }
             // The leader surveys far more often. That matters only around an outage.
             if (begins..returns + 24).contains(&step) || step.is_multiple_of(3) {
@@ -224,6 +226,24 @@ impl Month {
         for command in std::mem::take(&mut self.news.due) {
             self.ledger.enter(command);
         }
+    }
+}
+
+impl Receiver for (&mut Server, &mut Rules) {
+    fn answer(
+        &mut self,
+        node: usize,
+        id: MessageId,
+        now: Timestamp,
+    ) -> (AttemptStatus, &'static str) {
+        let (server, rules) = self;
+        let (status, reply) = server.answer(node, rules.letter(id), now);
+        rules.offered(id, status, now);
+        (status, reply)
+    }
+
+    fn has_answered(&mut self, ledger: &TestState) {
+        self.1.seen(ledger, &state_of(ledger, NAME));
     }
 }
 

@@ -5,18 +5,29 @@ use std::time::Duration;
 
 use holdfast_fixtures::ledger::{TestState, domain};
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{AttemptResult, Command, Member, REVIEW_MAX, Reply};
+use holdfast_ledger::{AttemptResult, AttemptStatus, Command, Member, REVIEW_MAX, Reply};
 use holdfast_mail::answer::is_by_filter;
 use holdfast_mail::{MessageId, NodeId, Timestamp};
 use holdfast_transport::primary::real_mail::RealMail;
 
-use super::rules::Rules;
-use super::server::Server;
 use super::{HOUR, NAME};
-use crate::domains::state::tests::state_of;
 
 /// The outcomes in one Settle.
 const BATCH: usize = 16;
+
+/// The server that the nodes deliver to.
+pub(super) trait Receiver {
+    /// `node` counts from 0.
+    fn answer(
+        &mut self,
+        node: usize,
+        id: MessageId,
+        now: Timestamp,
+    ) -> (AttemptStatus, &'static str);
+
+    /// The first answers about some messages are recorded.
+    fn has_answered(&mut self, _ledger: &TestState) {}
+}
 
 pub(super) struct Nodes {
     ids: Vec<NodeId>,
@@ -70,18 +81,13 @@ impl Nodes {
     }
 
     /// The first node tries all mail that is due. Then each node tries the mail that waits for it.
-    pub(super) fn deliver(
-        &mut self,
-        ledger: &mut TestState,
-        server: &mut Server,
-        rules: &mut Rules,
-    ) {
+    pub(super) fn deliver(&mut self, ledger: &mut TestState, receiver: &mut impl Receiver) {
         for (turn, node) in [0, 1, 2, 0].into_iter().enumerate() {
             let mut rows = query::queued(&ledger.kv, &domain(NAME), None, usize::MAX).unwrap();
             rows.retain(|row| {
                 row.round.waits_for(self.ids[node]) || turn == 0 && self.is_due(row, ledger.now)
             });
-            self.offer(node, &rows, ledger, server, rules);
+            self.offer(node, &rows, ledger, receiver);
         }
     }
 
@@ -98,8 +104,7 @@ impl Nodes {
         node: usize,
         rows: &[QueueEntry],
         ledger: &mut TestState,
-        server: &mut Server,
-        rules: &mut Rules,
+        receiver: &mut impl Receiver,
     ) {
         let domain = domain(NAME);
         if rows.is_empty() {
@@ -116,14 +121,14 @@ impl Nodes {
         };
         for rows in rows.chunks(BATCH) {
             let outcomes = rows.iter().map(|row| {
-                let (verdict, reply) = server.answer(node, rules.letter(row.message), ledger.now);
-                rules.offered(row.message, verdict, ledger.now);
+                let (verdict, reply) = receiver.answer(node, row.message, ledger.now);
                 self.last_offers.insert(row.message, ledger.now);
                 AttemptResult {
                     message: row.message,
                     recipient: 0,
                     verdict,
                     is_by_filter: is_by_filter(reply),
+                    is_client_named: false,
                     reply: reply.to_owned(),
                 }
             });
@@ -136,7 +141,7 @@ impl Nodes {
             });
             // People can look at any moment, also in the middle of the first round.
             if rows.iter().any(|row| row.attempts < 3) {
-                rules.seen(ledger, &state_of(ledger, NAME));
+                receiver.has_answered(ledger);
             }
         }
         ledger.enter(Command::ReleaseLease {

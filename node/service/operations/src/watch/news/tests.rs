@@ -326,6 +326,7 @@ fn deferring(reply: &str, proof: Proof, mailboxes: u64) -> Leader {
             verdict: AttemptStatus::Deferred,
             reply: reply.to_owned(),
             is_by_filter: false,
+            is_client_named: false,
         });
     }
     ledger.settle_all(NAME, outcomes);
