@@ -64,6 +64,12 @@ fn format_6_opens_whole() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
+fn format_7_opens_whole() {
+    apart(|| read(&stored("0.6.0")));
+}
+
+#[test]
 #[ignore = "needs an older binary, which ops/upgrade-from builds"]
 fn what_the_version_before_has_stored_opens_whole() {
     apart(|| {
@@ -157,7 +163,7 @@ fn read(archive: &Path) {
     let (mut primary, mut other) = (Mailbox::new(), Mailbox::new());
     let sandbox = unpacked.start(DOMAIN, primary.address());
     let node = sandbox.node("n1");
-    for (name, code) in [("ann", 250), ("eve", 550)] {
+    for (name, code) in [("ann", 250), ("eve", 451)] {
         let to = format!("{name}@{DOMAIN}");
         assert_eq!(offer(node.smtp, BOB, &to, 100).code, code, "{to}");
     }

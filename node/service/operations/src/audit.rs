@@ -95,7 +95,12 @@ impl Person {
         commands: Vec<Command>,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let commands = commands.into_iter().map(|it| self.gives(it)).collect();
+            let audited = |command| match command {
+                // It is a part of adding the domain, which has its entry.
+                Command::NoteFirstPrimary { .. } => command,
+                _ => self.gives(command),
+            };
+            let commands = commands.into_iter().map(audited).collect();
             let replies = cluster.propose_together(commands, deadline()).await?;
             cluster.read_barrier().await;
             replies.into_iter().try_for_each(|it| done(it).map(drop))

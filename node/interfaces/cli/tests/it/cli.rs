@@ -49,7 +49,7 @@ fn wrong_usage_exits_with_2() {
         &["serve", "--socket", "of-another-node"][..],
         &["doctor", "--node", "a:1"],
         &["doctor", "--server", "mail.example"],
-        &["domain", "add", "example.org"],
+        &["domain", "add"],
         &["cluster", "invite", "--ttl", "1y"],
         &["dev", "--dir", "/tmp/x", "--nodes", "0"],
         &["dev"],
@@ -152,7 +152,7 @@ fn a_node_that_does_not_answer_exits_with_4_and_says_what_to_do() {
 #[test]
 fn mail_is_found_and_traced_and_changes_need_a_confirmation() {
     let alone = Alone::start("seeing");
-    assert!(alone.refused().starts_with("550"));
+    assert!(alone.refused().starts_with("454"));
     // The history is written with a short delay.
     let reported = (0..100).find_map(|_| {
         std::thread::sleep(std::time::Duration::from_millis(50));

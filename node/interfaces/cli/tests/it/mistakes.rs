@@ -186,7 +186,7 @@ fn a_failed_export_rejects_nobody_and_the_next_good_one_mends_the_list() {
             (&json!(false), &foreseen)
         );
         assert_eq!(operator.answer_for("user1999"), "250");
-        assert_eq!(operator.answer_for("stranger"), "550");
+        assert_eq!(operator.answer_for("stranger"), "451");
     }
     operator.says("domain recipients a.example --lost", 0, "user1999\n");
     operator.says(
@@ -194,7 +194,7 @@ fn a_failed_export_rejects_nobody_and_the_next_good_one_mends_the_list() {
         0,
         "2,000 lost names is confirmed",
     );
-    assert_eq!(operator.answer_for("user1999"), "550");
+    assert_eq!(operator.answer_for("user1999"), "451");
     // In two steps.
     operator.says("domain recipients a.example --clear", 0, "2,000 lost names");
     operator.says(
@@ -208,7 +208,7 @@ fn a_failed_export_rejects_nobody_and_the_next_good_one_mends_the_list() {
         0,
         "is confirmed",
     );
-    assert_eq!(operator.answer_for("other7"), "550");
+    assert_eq!(operator.answer_for("other7"), "451");
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn until_the_upgrade_is_finalized_what_would_cost_mail_needs_its_option() {
     );
     assert_eq!(operator.answer_for("user1999"), "250");
     operator.says("domain apply FILE --confirm-removal", 0, "is confirmed");
-    assert_eq!(operator.answer_for("user1999"), "550");
+    assert_eq!(operator.answer_for("user1999"), "451");
 
     let exported = operator.run("domain export").stdout;
     fs::write(operator.0.folder().join("domains.toml"), exported).expect("written");

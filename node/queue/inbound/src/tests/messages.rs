@@ -88,7 +88,7 @@ async fn a_message_that_the_cluster_rejects_does_not_stay_on_the_disk() {
     let mut client = node.client().await;
     let content = "a line\r\n".repeat(200);
     let reply = client.send(&["a@foo.example"], &content).await;
-    assert!(reply.starts_with("552 5.2.2 "), "{reply}");
+    assert!(reply.starts_with("452 4.2.2 "), "{reply}");
     let has_bodies = || {
         let bodies = node.cluster.bodies().store().ids(None, 1);
         !bodies.unwrap().is_empty()

@@ -212,8 +212,8 @@ fn after_a_month_of_mail_every_table_is_as_small_as_before() {
         world.other_work_of_a_day(day);
         world.pass(DAY);
     }
-    // The last mail expires after five days, its bounce five days later, and that is listed for seven.
-    (0..20).for_each(|_| world.pass(DAY));
+    // The last mail expires after five days, its bounce five days later. Mail without a bounce is kept for 30.
+    (0..43).for_each(|_| world.pass(DAY));
     let after = world.rows();
     world.pass(25 * 31 * DAY);
     let after_years = world.rows();

@@ -237,10 +237,7 @@ impl World<Books> {
             match (old.content, new.content) {
                 (Content::Kept { until }, Content::Removed) => assert!(until <= now),
                 (Content::Kept { .. }, Content::Evicted) => {
-                    assert!(
-                        old.recipients.iter().all(|to| may_be_evicted(&to.fate)),
-                        "{old:?}"
-                    );
+                    assert!(old.recipients.iter().all(may_be_evicted), "{old:?}");
                     self.model.seen.insert("evicted");
                 }
                 _ => {}
@@ -506,8 +503,9 @@ impl World<Books> {
     }
 }
 
-fn may_be_evicted(fate: &Fate) -> bool {
-    match fate {
+fn may_be_evicted(to: &holdfast_ledger::Ended) -> bool {
+    match &to.fate {
+        Fate::Dropped { .. } if to.is_unanswered => !to.fate.is_missed(),
         Fate::Delivered
         | Fate::Bounced {
             is_notified: true, ..

@@ -3,6 +3,7 @@
 //! A mismatch alone is no problem, because a filtering service or a VPN causes one for good. So each check of the zone
 //! passes on what the one before it has seen. The ledger keeps the mail meanwhile (`ledger/src/customers/zone/moved.rs`).
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Command, KvError, KvRead, Stop, Zone, ZoneCheck};
@@ -53,29 +54,31 @@ pub(crate) fn problem(
 }
 
 /// Ends the problem, because an operator has named the primary. That can be the same one as before.
-pub async fn dismiss(cluster: &Cluster, domain: Domain) -> Result<(), Error> {
-    let Some(record) = query::zone(&cluster.view(), &domain)? else {
-        return Ok(());
-    };
-    // A zone that cannot be checked may hide a move, which keeps mail too.
-    let may_have_moved = |zone: &Zone| {
-        !zone.moved_to.is_empty() || record.error.is_some() && !zone.first_primary.is_empty()
-    };
-    let Some(zone) = record.zone.clone().filter(may_have_moved) else {
-        return Ok(());
-    };
-    let zone = Ok(Zone {
-        first_primary: String::new(),
-        moved_to: String::new(),
-        ..zone
-    });
-    let members = record.members;
-    let checks = vec![ZoneCheck {
-        domain,
-        zone,
-        members,
-    }];
-    commit(cluster, Command::RecordZones { checks }, deadline())
-        .await
-        .map(drop)
+pub fn dismiss(cluster: &Cluster, domain: Domain) -> BoxFuture<'_, Result<(), Error>> {
+    Box::pin(async move {
+        let Some(record) = query::zone(&cluster.view(), &domain)? else {
+            return Ok(());
+        };
+        // A zone that cannot be checked may hide a move, which keeps mail too.
+        let may_have_moved = |zone: &Zone| {
+            !zone.moved_to.is_empty() || record.error.is_some() && !zone.first_primary.is_empty()
+        };
+        let Some(zone) = record.zone.clone().filter(may_have_moved) else {
+            return Ok(());
+        };
+        let zone = Ok(Zone {
+            first_primary: String::new(),
+            moved_to: String::new(),
+            ..zone
+        });
+        let members = record.members;
+        let checks = vec![ZoneCheck {
+            domain,
+            zone,
+            members,
+        }];
+        commit(cluster, Command::RecordZones { checks }, deadline())
+            .await
+            .map(drop)
+    })
 }

@@ -18,7 +18,12 @@ impl Operator<'_> {
         for _ in 1..self.world.plan.nodes {
             self.join().await;
         }
-        self.add_domain(DOMAIN, Default::default()).await;
+        // The senders know only the nodes.
+        let policy = holdfast_ledger::PolicyChange {
+            defer: Some(false),
+            ..Default::default()
+        };
+        self.add_domain(DOMAIN, policy).await;
         self.await_whole_cluster().await;
     }
 

@@ -413,6 +413,7 @@ fn the_summary_says_how_mail_leaves_the_cluster() {
         (
             DomainStatus {
                 policy: defer,
+                defers_senders: true,
                 ..idle()
             },
             "asked to use it",

@@ -71,7 +71,10 @@ pub(crate) fn refusal<'a>(
         let policy = query::policy(kv, owner)?;
         let has_room = share.fits(kv, owner, &policy)?;
         full += usize::from(!has_room || share.has_too_many_hosts);
-        full_for_good &= !has_room && !share.has_too_many_hosts && policy.full_for_good;
+        // The logs of release 0.1.0 replay with their replies.
+        let was_for_good = policy.is_too_large(share.bytes) && query::level(kv)? < level::FATES;
+        full_for_good &=
+            !has_room && !share.has_too_many_hosts && (policy.full_for_good || was_for_good);
     }
     // The end of the content has one answer for all recipients, and one customer's quota must not cost another's
     // mail. The full domain is beyond its quota then, so RCPT rejects its next message.

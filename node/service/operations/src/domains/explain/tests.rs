@@ -33,10 +33,12 @@ fn a_new_domain_is_told_of_in_words() {
             "A message for a.example is accepted now and delivered to mx.a.example:25; there is no quota.",
             "The primary was not checked yet. It is checked every 5m, and every few seconds while mail is queued and it \
              is down. While it is up, new mail is passed on at once.",
-            "Mail for any recipient is accepted.",
+            "Mail for any recipient is accepted. But while the primary answers, it is asked first. A recipient that it \
+             does not have gets 550, or 451 for a day after an outage, a pause or a change of the primary.",
             "Mail that cannot be delivered is tried again for 5d after it arrived. Then it expires, and bounces \
              unless its sender looks forged.",
-            "Mail that ends undelivered is kept for 7d, and can be redelivered. Delivered mail is not kept.",
+            "Mail that ends undelivered is kept for 7d, and can be redelivered. If it has expired in an outage \
+             without a bounce, it is delivered when the primary returns within 30d. Delivered mail is not kept.",
             "Mail that the primary refuses (5xx) is tried again for 1h10m. Then it bounces unless its sender looks forged. Mail of an outage is tried until \
              1d after the primary's return, or until it expires if the primary accepts none of it.",
             "Senders are not notified that their mail is late, unless the primary refuses the recipient of an \
@@ -241,7 +243,7 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             pickup_acl: &PickupAcl::Anybody,
             listed: 1,
             is_list_partial: false,
-            defers_senders: false,
+            defers_senders: policy.while_up == WhileUp::Defer,
             takes_anyone: false,
             session: None,
             reach: Some(reach),
@@ -249,7 +251,10 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             clock,
         })
     };
-    let relay = Policy::default();
+    let relay = Policy {
+        while_up: WhileUp::Relay,
+        ..defer
+    };
     let pass = Policy {
         while_up: WhileUp::Pass,
         ..defer
@@ -280,7 +285,6 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             at(3),
             "can be reached, or a client fetches it (ATRN);",
         ),
-        (&defer, &up, at(0), "is accepted now and delivered"),
         (
             &pass,
             &up,
@@ -296,8 +300,8 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             "for a listed recipient of a.example gets 451 now",
         ),
         (&full, &up, at(3), "gets 452 now"),
-        // The last check was long ago.
-        (&defer, &up, at(60), "is accepted now and delivered"),
+        // Each sender causes a probe, so the age of the last check does not matter.
+        (&defer, &up, at(60), "gets 451 now"),
         (&defer, &down, at(3), "is accepted now and queued"),
     ] {
         let text = tell(policy, reach, clock);

@@ -102,12 +102,18 @@ fn play(seed: u64, level: u32, settings: PolicyChange) -> Breaches {
             .or_insert_with(|| format!("{post:?} {how}"));
     };
     let mut last_alarm = 0;
+    let mut outage_days =
+        BTreeSet::from_iter(script.steps_of_outages().map(|step| step / STEPS_PER_DAY));
     for step in 0..STEPS {
         without.step(step);
         with.step(step);
         let backup = with.backup.as_ref().unwrap();
         if backup.alarms.iter().any(|word| CAUSES.contains(word)) {
             last_alarm = step;
+        }
+        // Until an operator follows a move, the nodes have no primary that they could ask.
+        if backup.alarms.contains(&"moved") {
+            outage_days.insert(step / STEPS_PER_DAY);
         }
         for number in backup.waiting(&with.site) {
             let arrived = without.site.arrived.get(&number);
@@ -117,8 +123,6 @@ fn play(seed: u64, level: u32, settings: PolicyChange) -> Breaches {
         }
     }
     let backup = with.backup.as_ref().unwrap();
-    let outage_days =
-        BTreeSet::from_iter(script.steps_of_outages().map(|step| step / STEPS_PER_DAY));
     for (number, post) in script.posts.iter().enumerate() {
         let has_arrived = with.site.arrived.contains_key(&number);
         let accepted_at = backup.accepted_at(number);
