@@ -4,9 +4,10 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use holdfast_cluster_tests::harness::{Sandbox, have_address, in_its_own_world, wait_for};
-use holdfast_cluster_tests::story::{Mailbox, Postfix, Zone, need_programs, pass, send};
+use holdfast_cluster_tests::story::{Mailbox, Postfix, Zone, need_programs, pass, send, send_over};
+use socket2::{Socket, Type};
 
-use crate::{BOB, DOMAIN, SENDERS_SERVER, SENDERS_ZONE, TTL, send_from};
+use crate::{BOB, DOMAIN, SENDERS_SERVER, SENDERS_ZONE, TTL};
 
 const WITH: &str = "with.test";
 const WITHOUT: &str = "without.test";
@@ -67,9 +68,10 @@ fn a_domain_that_lists_the_node_is_no_worse_off_than_its_twin() {
                 (&boss[..], &ann[..]),
                 ("victim@stranger.test", &format!("ghost@{domain}")),
             ] {
-                let text =
-                    format!("From: <{from}>\r\nSubject: spam for {domain}\r\n\r\nPay now.\r\n");
-                send_from(SPAMMER, spammers_host, from, to, &text);
+                let socket = Socket::new(socket2::Domain::IPV4, Type::STREAM, None).unwrap();
+                socket.bind(&SocketAddr::new(SPAMMER, 0).into()).unwrap();
+                socket.connect(&spammers_host.into()).unwrap();
+                send_over(&socket.into(), from, to, &format!("spam for {domain}"));
             }
         }
         let tries = || sender.log().matches(" status=").count();

@@ -32,7 +32,7 @@ fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
         };
         let address = run.sandbox.node(&format!("n{behind}")).smtp;
         let ask = |to: &str| offer(address, "ann@sender.test", to, 100);
-        assert_eq!(ask("joe@new.test").code, 550);
+        assert_eq!(ask("joe@new.test").code, 454);
 
         set_lines(SLOW);
         let mut letter = run.load.letter();
@@ -55,6 +55,6 @@ fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
             assert!(answer.code < 500, "{}", answer.text);
             (answer.code == 250).then_some(())
         });
-        assert_eq!(ask("joe@unknown.test").code, 550);
+        assert_eq!(ask("joe@unknown.test").code, 454);
     });
 }

@@ -70,22 +70,24 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
             page.expect("kept for 7 days");
             page.picture(&format!("14-dropped-{name}"));
         }
-        mailbox.come_up();
         page.click("tbody tr:nth-child(2) input[type=checkbox]");
         page.press("Deliver again");
         page.expect("1 message is queued again");
-        assert_eq!(subjects(&mailbox.wait_for(1)), ["Your offer of Monday"]);
 
         phone.go(&format!("{at}/d/{DOMAIN}"));
         phone.expect("1 message expired, and no sender was notified");
         phone.press("Dismiss");
         phone.expect("1 message dismissed");
-        api.wait_until("queued", 0);
-        page.go(&format!("{at}/d/{DOMAIN}"));
-        page.expect("Not delivered: 1 message dropped without a bounce");
-        assert!(!page.text().contains("All delivered"));
-        page.picture("15-dismissed");
+        phone.picture("15-dismissed");
         assert_eq!(api.get("")["missed"], 0);
+
+        // Dismissing ends only the alarm. The server has never seen that message, so it gets it too.
+        mailbox.come_up();
+        assert_eq!(
+            subjects(&mailbox.wait_for(2)),
+            ["Your offer of Monday", "<b>Cheap</b> watches"]
+        );
+        api.wait_until("dropped", 0);
         assert_eq!(page.complaints(), Vec::<String>::new());
     });
 }

@@ -210,13 +210,13 @@ fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
         let failed_export = json!({"clear": true, "add": ["name0"]});
         let counts = json!({"added": 0, "removed": 30, "lost": 30});
         assert_eq!(api.post("/recipients", &failed_export), counts);
-        assert_eq!((answer("name7@example.test"), answer(FORMER)), (250, 550));
+        assert_eq!((answer("name7@example.test"), answer(FORMER)), (250, 451));
         let lost = api.get("/recipients/lost?limit=2");
         assert_eq!(lost["recipients"], json!(["name1", "name10"]), "{lost}");
         api.refuses("/recipients/confirm", &json!({"id": 1}));
         let seen = json!({"id": api.get("")["lost_recipients"]["id"]});
         assert_eq!(api.post("/recipients/confirm", &seen)["confirmed"], 30);
-        assert_eq!(answer("name7@example.test"), 550);
+        assert_eq!(answer("name7@example.test"), 451);
 
         // The same in the portal.
         api.post("/recipients", &whole);
@@ -238,7 +238,7 @@ fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
         page.click(".notice a");
         page.press("Confirm the removal of 29 names");
         page.expect("Confirmed.");
-        assert_eq!(answer("name7@example.test"), 550);
+        assert_eq!(answer("name7@example.test"), 451);
     });
 }
 

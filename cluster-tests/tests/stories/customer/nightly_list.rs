@@ -82,7 +82,7 @@ fn a_university_hands_over_its_list_while_nodes_die() {
             });
         }
         let stranger = offer(sandbox.node("n3").smtp, BOB, "eve@example.test", 1_000);
-        assert_eq!(stranger.code, 550, "{stranger:?}");
+        assert_eq!(stranger.code, 451, "{stranger:?}");
     });
 }
 

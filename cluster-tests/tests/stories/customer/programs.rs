@@ -116,7 +116,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
         sandbox.kill("n1");
         wait_for("the list at another node", || {
             let answer = offer(sandbox.node("n2").smtp, BOB, "missing@example.test", 100);
-            (answer.code == 550).then_some(())
+            (answer.code == 451).then_some(())
         });
 
         mailbox.come_up();

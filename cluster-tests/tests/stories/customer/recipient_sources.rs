@@ -25,6 +25,11 @@ fn answer(sandbox: &Sandbox, node: &str, name: &str) -> u16 {
     .code
 }
 
+/// With this setting, the replies show whether the list is in doubt.
+fn reject_unlisted(sandbox: &Sandbox) {
+    sandbox.set_up("n1", &["domain", "set", DOMAIN, "--unlisted", "reject"]);
+}
+
 fn source(sandbox: &Sandbox, arguments: &[&str]) -> Output {
     sandbox.ask("n1", &[&["domain", "source", DOMAIN], arguments].concat())
 }
@@ -61,6 +66,7 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
         let mut directory = Directory::start(&entries);
         let primary = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());
+        reject_unlisted(&sandbox);
         let file = sandbox.folder().expect("a folder").join("secret");
         let pin = directory.pin();
         let set = |url: &str, secret: &str, options: &[&str]| {
@@ -145,6 +151,7 @@ fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
             primary.address(),
             &["--dns", &zone.address().to_string()],
         );
+        reject_unlisted(&sandbox);
         sandbox.must(
             "n1",
             &[
@@ -226,6 +233,7 @@ fn a_list_in_pages_comes_whole_from_the_second_server_of_a_company_with_its_own_
             Mailbox::new().address(),
             &["--dns", &zone.address().to_string()],
         );
+        reject_unlisted(&sandbox);
         let page = |name: &str, more: &str| {
             format!(r#"{{"value": [{{"mail": "{name}@example.test"}}]{more}}}"#)
         };

@@ -188,6 +188,8 @@ fn the_mail_of_a_domain_that_has_moved_waits_for_the_operator() {
             &["domain", "set", SHOP, "--primary", "mail.shop.test"],
         );
         sandbox.ask("n1", &["domain", "check", SHOP]);
+        let advice = sandbox.ask("n1", &["domain", "dns", SHOP]).stdout;
+        assert!(!String::from_utf8_lossy(&advice).contains("mail.shop.test"));
         new.go_away();
         publish(&zone, "mail.cloud.test");
         sandbox.ask("n1", &["domain", "check", SHOP]);

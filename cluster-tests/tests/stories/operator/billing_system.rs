@@ -139,7 +139,7 @@ fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
                 mail("ann@shop.test", "the offer"),
                 mail("nobody@shop.test", "spam")
             ],
-            [250, 550]
+            [250, 451]
         );
         console_shows("down");
 
@@ -322,7 +322,7 @@ fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
         );
         assert_eq!(
             [mail("ann@shop.test", "queued"), mail("bo@shop.test", "")],
-            [250, 550]
+            [250, 451]
         );
         billing(&["stop"]);
         days("9d");

@@ -39,7 +39,7 @@ fn an_operator_brings_back_a_domain_that_was_cancelled_by_mistake() {
                 .then_some(())
         });
 
-        assert_eq!(send(node.smtp, BOB, JOE, "late").code, 550);
+        assert_eq!(send(node.smtp, BOB, JOE, "late").code, 454);
         let token = sandbox.operator_token("n1", "billing", &["--scope", "read,domains"]);
         let billing = Web::new(node.portal.expect("a portal")).with_token(&token);
         let domain = format!("/api/v1/operator/domains/{DOMAIN}");

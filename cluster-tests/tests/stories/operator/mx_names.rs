@@ -105,10 +105,7 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
         let found = sandbox.must("n1", &check).to_string();
         assert!(found.contains("2 of our 2 nodes are first"), "{found}");
         sandbox.must("n1", &["domain", "set", DOMAIN, "--while-up", "defer"]);
-        wait_for("the warning about deferred senders", || {
-            said(&sandbox, &check)
-                .contains("all mail comes late")
-                .then_some(())
-        });
+        // A first MX has no host to send anybody to.
+        assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "first").code, 250);
     });
 }

@@ -60,7 +60,7 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         let taken = send(sandbox.node(&receiver).smtp, BOB, JOE, "mine");
         assert_eq!(taken.code, 250);
         let refused = send(sandbox.node(&asked).smtp, BOB, "joe@nowhere.test", "no");
-        assert_eq!(refused.code, 550);
+        assert_eq!(refused.code, 454);
 
         let listed = lines(&sandbox, &asked, &["mail", "list", "--from", "BOB@"]);
         assert_eq!(listed.len(), 2, "{listed:?}");
@@ -112,7 +112,7 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         assert!(
             story[1]["text"]
                 .as_str()
-                .is_some_and(|text| text.starts_with("550"))
+                .is_some_and(|text| text.starts_with("454"))
         );
 
         // A search for the sender also finds refused messages.

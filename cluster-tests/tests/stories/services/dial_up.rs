@@ -94,7 +94,7 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
         let mut sandbox = Sandbox::start_with(3, DOMAIN, hub.address(), &["--dns", &dns]);
         let joe = "joe@pc.example.test";
         let ann = "ann@lab.example.test";
-        assert_eq!(send(sandbox.node("n1").smtp, BOB, joe, "early").code, 550);
+        assert_eq!(send(sandbox.node("n1").smtp, BOB, joe, "early").code, 454);
 
         let route = ["domain", "route", DOMAIN, "--hosts", "direct"];
         let route = sandbox.must(

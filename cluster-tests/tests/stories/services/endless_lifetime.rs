@@ -45,8 +45,8 @@ fn mail_is_queued_without_end_until_the_quota_is_reached() {
             assert_eq!(fits.code, 250);
             let full = room(node, 19_900);
             assert_eq!((full.code, &full.text[4..9]), (452, "4.2.2"), "{full:?}");
-            // This message would not fit even if no other mail were queued.
-            assert_eq!(room(node, 20_001).code, 552);
+            // This message would not fit even if no other mail were queued. The primary may still accept it.
+            assert_eq!(room(node, 20_001).code, 452);
         }
         // The machine was also pinged, but only for information.
         wait_for("word of the customer's machine", || {

@@ -51,7 +51,7 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
         add_account(&sandbox);
 
         // Without a login, no client can relay mail.
-        assert_eq!(send(sandbox.node("n1").smtp, JOE, FRIEND, "no").code, 550);
+        assert_eq!(send(sandbox.node("n1").smtp, JOE, FRIEND, "no").code, 454);
         let mut stranger = session(&sandbox, "n1");
         assert!(
             stranger
@@ -69,7 +69,7 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
         let id = queued["id"].as_str().expect("an id");
         assert_eq!(sandbox.must("n2", &["mail", "show", id])["account"], NAME);
         // Queued mail for an external domain does not allow other clients to send there.
-        assert_eq!(send(sandbox.node("n2").smtp, JOE, FRIEND, "no").code, 550);
+        assert_eq!(send(sandbox.node("n2").smtp, JOE, FRIEND, "no").code, 454);
 
         submit(&sandbox, "n2", FRIEND, "two");
         // The sending node is killed during a delivery.

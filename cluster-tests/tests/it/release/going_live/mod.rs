@@ -181,7 +181,9 @@ fn the_links_of_the_notice_open_at_each_node(world: &World) {
 fn a_bounce_arrives(world: &World) {
     note("a bounce");
     let (node, ghost) = (world.any(), "ghost@example.org");
+    world.primary.stop();
     let answer = send((node.address(), 25).into(), ONCALL, ghost, "misspelt");
+    world.primary.start();
     assert_eq!(answer.code, 250, "{answer:?}");
     enter(node, "holdfast mail deliver --domain example.org");
     wait_until_it_says(node, "holdfast mail list --refused", ghost);

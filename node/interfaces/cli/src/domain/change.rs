@@ -314,7 +314,7 @@ async fn set_and_print(
         value["dry_run"] = false.into();
         value["consequences"] = domain.consequences.into();
         output.json("domain/v1", &value)?;
-    } else if asked.names_nothing() && domain.shortened.is_none() {
+    } else if known != Existence::MustNot && asked.names_nothing() && domain.shortened.is_none() {
         output.line(NO_GRACE)?;
     } else {
         let name = with_dns_name(&domain.name);

@@ -163,7 +163,7 @@ fn mail_is_found_and_traced_and_changes_need_a_confirmation() {
     });
     let reported = reported.expect("the history has mail that was not accepted");
     assert!(
-        reported.contains("  n1        -                           rejected from a@sender.example to b@example.org, client 127.0.0.1: 550 5.7.1 relaying denied"),
+        reported.contains("  n1        -                           rejected from a@sender.example to b@example.org, client 127.0.0.1: 454 4.7.1 relaying denied"),
         "{reported}"
     );
     let ran = alone.run(&["mail", "trace", "--client", "127.0.0.1", "--json"]);

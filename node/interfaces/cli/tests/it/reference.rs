@@ -160,7 +160,9 @@ fn the_page_of_settings_has_each_option_with_the_value_of_a_new_domain() {
 fn default_of<'a>(flag: &str, in_help: Option<&'a str>, domain: &'a Value) -> &'a str {
     if let Some(setting) = SETTINGS.iter().find(|it| it.flag() == flag) {
         let in_help = in_help.expect(flag);
-        let named = setting.json(&setting.parse(in_help).expect(flag));
+        // Exceptions follow after a comma.
+        let usual = in_help.split(", ").next().expect(flag);
+        let named = setting.json(&setting.parse(usual).expect(flag));
         assert_eq!(named.as_ref(), domain["policy"].get(setting.key), "{flag}");
         return in_help;
     }
@@ -179,7 +181,7 @@ fn the_page_of_metrics_has_all_that_a_node_lists() {
     let alone = Alone::begin("reference-metrics", &traces);
     says(&alone.run(&["cluster", "init"]), 0, "");
     // A node that answers on port 25 has registered all metrics.
-    assert!(alone.refused().starts_with("550 "));
+    assert!(alone.refused().starts_with("454 "));
     let page = alone.get("/metrics");
     let mut metrics = Vec::from_iter(page.split("# HELP ").skip(1));
     metrics.sort_unstable();

@@ -503,7 +503,7 @@ impl World<Books> {
     }
 }
 
-fn may_be_evicted(to: &holdfast_ledger::Ended) -> bool {
+fn may_be_evicted(to: &Ended) -> bool {
     match &to.fate {
         Fate::Dropped { .. } if to.is_unanswered => !to.fate.is_missed(),
         Fate::Delivered

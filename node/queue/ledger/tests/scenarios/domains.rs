@@ -142,8 +142,12 @@ impl Stage {
                 .collect(),
             ["recipients", name] => query::recipients(kv, &domain(name), None, all).unwrap(),
             ["importing" | "list-in-doubt", name] => {
-                let primary_may_have_it = query::defers_unlisted(kv, &domain(name), self.clock);
-                vec![yes_no(primary_may_have_it.unwrap())]
+                let is_in_doubt = query::is_list_in_doubt(kv, &domain(name), self.clock);
+                vec![yes_no(is_in_doubt.unwrap())]
+            }
+            ["defers-unlisted", name] => {
+                let defers = query::defers_unlisted(kv, &domain(name), self.clock);
+                vec![yes_no(defers.unwrap())]
             }
             ["takes", text] => {
                 let address = Address::from_stored(text).expect(text);

@@ -65,7 +65,8 @@
 //! ? plans   ? quota|bounds DOMAIN   ? usage MONTH
 //! ? policy|health|answers|reach|route DOMAIN   ? pending-dsns   ? reports   ? refused-bounces   ? bounce-sender   ? audit
 //! ? zone|outages|curve|announced DOMAIN   ? notices   ? sent DOMAIN|operator
-//! ? bills DOMAIN MONTH   ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
+//! ? bills DOMAIN MONTH   ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? keys DOMAIN
+//! ? list-in-doubt|defers-unlisted DOMAIN
 //! ? inboxes|waiting-outside DOMAIN   ? inbox-has|key-ends|marks DOMAIN INBOX [WHAT …]   ? undelivered MESSAGE
 //! ? people|people-feed DOMAIN   ? person ADDRESS   ? alias-has DOMAIN INBOX ADDRESS …
 //! ? makers|private-addresses DOMAIN   ? renamed DOMAIN FORMER-MAILBOX KEY

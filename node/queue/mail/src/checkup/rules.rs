@@ -265,7 +265,7 @@ fn check_first_mx(evidence: &Evidence) -> Option<Finding> {
             format!("the first MX is now {firsts}, and no longer the primary {primary}"),
             format!(
                 "if the mailboxes have moved, have an operator run `holdfast domain set {domain} --primary mx`; if \
-                 not, `holdfast domain set {domain} --primary` with the present primary"
+                 not, confirm {primary} with the command in `holdfast domain show {domain}`"
             ),
         ),
         FirstMx::Others(firsts) => Finding::warning(

@@ -77,8 +77,14 @@ pub fn advice<'a>(
         });
         let members = cluster.members();
         let senders: Vec<String> = members.iter().map(|it| it.smtp_name.clone()).collect();
-        // After a move, the MX records name the customer's server, and the old primary must not get a record again.
-        let by_mx = query::route(&view, domain)?.by_mx || query::moved_to(&view, record)?.is_some();
+        let policy = query::policy(&view, domain)?;
+        // After a move, or behind a filtering service, the first MX is right, and the primary must not get a record.
+        let checked = query::zone(&view, domain)?.and_then(|it| it.zone);
+        let has_other_first = !policy.first_mx
+            && checked.is_some_and(|it| !it.first_mx.is_empty() && it.first_primary.is_empty());
+        let by_mx = query::route(&view, domain)?.by_mx
+            || has_other_first
+            || query::moved_to(&view, record)?.is_some();
         let primary = Domain::parse(&record.primary.host).map(|host| host.to_string());
         let primary = primary.as_deref().unwrap_or(&record.primary.host);
         let former = query::former_names(&view)?;
@@ -102,7 +108,6 @@ pub fn advice<'a>(
             choose_mx_hosts(domain, &members, &hosts, count)
         };
         let our_best = named.iter().map(|mx| mx.preference).min();
-        let policy = query::policy(&view, domain)?;
         let primary = (!by_mx).then_some(primary);
         let zone = Zone {
             domain: &domain.own_name(),

@@ -421,7 +421,7 @@ fn primary(facts: &Facts<'_>) -> String {
 }
 
 const REFUSED_RECIPIENTS: &str = "A recipient that it does not have gets 550, or 451 for a day after an outage, a pause or a \
-                                  change of the primary.";
+                                  new primary.";
 
 fn recipients(facts: &Facts<'_>) -> String {
     if facts.policy.verify {
@@ -540,7 +540,7 @@ fn pickup(facts: &Facts<'_>) -> String {
         ""
     };
     format!(
-        "{who} may ask for delivery (ETRN, finger). The mail goes to {} in any case.{call}",
+        "{who} may ask for delivery (ETRN, finger). The mail goes only to {}.{call}",
         facts.primary
     )
 }

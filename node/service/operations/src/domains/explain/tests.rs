@@ -34,7 +34,7 @@ fn a_new_domain_is_told_of_in_words() {
             "The primary was not checked yet. It is checked every 5m, and every few seconds while mail is queued and it \
              is down. While it is up, new mail is passed on at once.",
             "Mail for any recipient is accepted. But while the primary answers, it is asked first. A recipient that it \
-             does not have gets 550, or 451 for a day after an outage, a pause or a change of the primary.",
+             does not have gets 550, or 451 for a day after an outage, a pause or a new primary.",
             "Mail that cannot be delivered is tried again for 5d after it arrived. Then it expires, and bounces \
              unless its sender looks forged.",
             "Mail that ends undelivered is kept for 7d, and can be redelivered. If it has expired in an outage \
@@ -43,7 +43,7 @@ fn a_new_domain_is_told_of_in_words() {
              1d after the primary's return, or until it expires if the primary accepts none of it.",
             "Senders are not notified that their mail is late, unless the primary refuses the recipient of an \
              authenticated sender.",
-            "Any client may ask for delivery (ETRN, finger). The mail goes to mx.a.example:25 in any case.",
+            "Any client may ask for delivery (ETRN, finger). The mail goes only to mx.a.example:25.",
             "Senders are checked by SPF, DKIM and DMARC.",
         ]
     );

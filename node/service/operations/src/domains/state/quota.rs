@@ -26,9 +26,7 @@ impl Limit {
     pub fn warning(self, bytes: Option<u64>) -> Option<String> {
         let size = exact_bytes(bytes.filter(|bytes| is_small(*bytes))?);
         let what = match self {
-            Self::Quota => format!(
-                "the quota is only {size}, so each larger message is rejected permanently (552)"
-            ),
+            Self::Quota => format!("the quota is only {size}, so no larger message is accepted"),
             Self::Step => format!("a step adds only {size} to the quota"),
             Self::Sending => format!("the account can send only {size} an hour"),
         };
