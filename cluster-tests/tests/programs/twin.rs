@@ -76,8 +76,8 @@ fn a_domain_that_lists_the_node_is_no_worse_off_than_its_twin() {
         }
         let tries = || sender.log().matches(" status=").count();
         wait_for("the first tries", || (tries() == 2).then_some(()));
+        // Postfix notices a changed table by itself.
         primary.write_table("greylist", "");
-        primary.command("postfix", &["reload"]);
         wait_for("the sender's queue to be empty", || {
             sender.command("postqueue", &["-f"]);
             sender

@@ -20,7 +20,7 @@ const HEARTBEATS: Duration = Duration::from_secs(3);
 
 #[test]
 #[ignore = "needs ops/test"]
-fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
+fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_recipient() {
     apart(|| {
         let run = Run::over_relays(3, "global");
         let leader = run.leader();
@@ -32,7 +32,17 @@ fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
         };
         let address = run.sandbox.node(&format!("n{behind}")).smtp;
         let ask = |to: &str| offer(address, "ann@sender.test", to, 100);
-        assert_eq!(ask("joe@new.test").code, 454);
+        let add = ["domain", "add", "new.test", "--primary", "127.0.0.1:1"];
+        let listed = ["--recipients", "listed", "--unlisted", "reject"];
+        run.sandbox.must(&leader, &[&add[..], &listed].concat());
+        let list = |name| {
+            let add = ["domain", "recipients", "new.test", "--add", name];
+            run.sandbox.must(&leader, &add);
+        };
+        list("ann");
+        wait_for("the list", || {
+            (ask("joe@new.test").code == 550).then_some(())
+        });
 
         set_lines(SLOW);
         let mut letter = run.load.letter();
@@ -41,8 +51,7 @@ fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
         let session = Session::open(&leader, run.sandbox.node(&leader).smtp).expect("a session");
         let given = session.give(&run.load, &letter, false);
         assert_eq!(given.expect("an answer").0, 250);
-        let add = ["domain", "add", "new.test", "--primary", "127.0.0.1:1"];
-        run.sandbox.must(&leader, &add);
+        list("joe");
         sleep(HEARTBEATS);
         let answer = ask("joe@new.test");
         assert!(answer.text.contains("catching up"), "{}", answer.text);
@@ -50,11 +59,11 @@ fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
         assert_eq!(ask(&format!("joe@{}", DOMAINS[0])).code, 250);
 
         set_lines(Quality::default());
-        wait_for("the new domain", || {
+        wait_for("the new recipient", || {
             let answer = ask("joe@new.test");
             assert!(answer.code < 500, "{}", answer.text);
             (answer.code == 250).then_some(())
         });
-        assert_eq!(ask("joe@unknown.test").code, 454);
+        assert_eq!(ask("eve@new.test").code, 550);
     });
 }

@@ -112,7 +112,7 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         assert!(
             story[1]["text"]
                 .as_str()
-                .is_some_and(|text| text.starts_with("454"))
+                .is_some_and(|text| text.starts_with("550"))
         );
 
         // A search for the sender also finds refused messages.

@@ -88,10 +88,7 @@ fn judge(asked: io::Result<Reply>) -> Check {
     let mail = "mail to <postmaster>";
     match reply.code {
         ..400 => Check::ok(NAME, format!("{mail} is accepted")),
-        // 454: the cluster does not have the mailbox's domain, and waiting does not change that.
-        400..500 if reply.code != 454 => {
-            Check::warn(NAME, format!("{mail} is deferred: {reply}"), FIX)
-        }
+        400..500 => Check::warn(NAME, format!("{mail} is deferred: {reply}"), FIX),
         _ => Check::fault(NAME, format!("{mail} is rejected: {reply}"), FIX),
     }
 }

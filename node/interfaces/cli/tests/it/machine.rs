@@ -157,7 +157,7 @@ fn the_doctor_finds_problems_and_prints_fixes() {
     let added = add("other.example");
     says(&added, 0, "other.example added");
     assert!(text(&added.stderr).contains("mail.typo.example has no address"));
-    has(&doctor(), "postmaster", "fault", "is rejected: 454");
+    has(&doctor(), "postmaster", "warn", "is deferred: 454");
     says(&add("example.org"), 0, "example.org added");
     let ran = doctor();
     has(&ran, "postmaster", "ok", "is accepted");

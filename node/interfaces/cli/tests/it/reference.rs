@@ -150,7 +150,8 @@ fn the_page_of_settings_has_each_option_with_the_value_of_a_new_domain() {
         };
         let default = default_of(flag, note(rest, "unless set"), &domain);
         let meaning = rest.split(" [").next().expect("a help");
-        let cells: [&str; 3] = [&code(usage.trim()), &code(default), meaning];
+        let (usual, exceptions) = default.split_at(default.find(", ").unwrap_or(default.len()));
+        let cells: [&str; 3] = [&code(usage.trim()), &(code(usual) + exceptions), meaning];
         parts.add(part, ["option", "default", "meaning"], cells);
     }
     parts.assert_as_in("domain-settings.md");

@@ -204,7 +204,9 @@ async fn check_unlisted(
     // A passed session gets the primary's own reply, and the bounce to a sender who has logged in is no backscatter.
     let needs_no_answer =
         policy.while_up == WhileUp::Pass || to.is_direct || to.is_postmaster() && !is_bypass;
-    if facts.listing == Listing::Listed || policy.verify || needs_no_answer && !is_unlisted {
+    // A list may still have a deleted mailbox. Few senders bypass the deferral, so asking for them costs little.
+    let is_vouched_for = facts.listing == Listing::Listed && !is_bypass;
+    if is_vouched_for || policy.verify || needs_no_answer && !is_unlisted {
         return Ok(None);
     }
     if !around.read(|view| may_ask(view, to.domain, policy))? {

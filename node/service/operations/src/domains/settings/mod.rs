@@ -105,7 +105,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "keep-delivered",
         value: "TIME",
         help: "How long delivered mail is kept, to deliver it again after the primary was restored from a backup: up \
-               to 365d; `none` [unless set: 1d, and none after the domain's first day]",
+               to 365d; `none` [unless set: none, but 1d on a new domain's first day]",
         key: "keep_delivered_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.keep_delivered_ms,
