@@ -15,9 +15,14 @@ const WITHOUT: &str = "without.test";
 const PRIMARY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 25)), 25);
 const SPAMMER: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 66));
 
+/// The server of the person whose address the spammer uses.
+const STRANGER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 77)), 25);
+
 const ZONE: &str = "with.test. MX 10 mail.example.test.
 with.test. MX 20 n1.holdfast.test.
 without.test. MX 10 mail.example.test.
+stranger.test. MX 10 mx.stranger.test.
+mx.stranger.test. A 198.51.100.77
 mail.example.test. A 192.0.2.25
 n1.holdfast.test. A 127.0.0.1
 ";
@@ -33,7 +38,7 @@ smtpd_sender_restrictions = check_sender_access hash:$config_directory/greylist,
 fn a_domain_that_lists_the_node_is_no_worse_off_than_its_twin() {
     in_its_own_world(|| {
         need_programs(&["postfix", "policyd-spf"]);
-        for address in [PRIMARY.ip(), SENDERS_SERVER, SPAMMER] {
+        for address in [PRIMARY.ip(), SENDERS_SERVER, SPAMMER, STRANGER.ip()] {
             have_address(address);
         }
         let zone = Zone::at((Ipv4Addr::LOCALHOST, 53).into(), TTL);
@@ -48,6 +53,8 @@ fn a_domain_that_lists_the_node_is_no_worse_off_than_its_twin() {
              smtp_bind_address = {SENDERS_SERVER}"
         ));
         sender.start();
+        let mut stranger = Mailbox::at(STRANGER);
+        stranger.come_up();
         let options = ["--dns", "127.0.0.1:53", "--smtp-port", "25"];
         let sandbox = Sandbox::start_with(1, DOMAIN, Mailbox::new().address(), &options);
         sandbox.set_up(
@@ -86,12 +93,6 @@ fn a_domain_that_lists_the_node_is_no_worse_off_than_its_twin() {
                 .then_some(())
         });
         // What the node has accepted is tried, and then ends.
-        let listed = |which: &str| {
-            let list = sandbox
-                .ask("n1", &["mail", "list", "--domain", WITH, which])
-                .stdout;
-            String::from_utf8_lossy(&list).into_owned()
-        };
         wait_for("the node's queue to be empty", || {
             let is_empty = sandbox.must("n1", &["domain", "show", WITH])["held_messages"] == 0;
             if !is_empty {
@@ -100,6 +101,7 @@ fn a_domain_that_lists_the_node_is_no_worse_off_than_its_twin() {
             }
             is_empty.then_some(())
         });
+        sandbox.settle();
         wait_for("the primary's queue to be empty", || {
             primary
                 .command("postqueue", &["-j"])
@@ -118,10 +120,7 @@ fn a_domain_that_lists_the_node_is_no_worse_off_than_its_twin() {
                 has("order for with.test"),
             ),
             ("no second way in", !has("spam for with.test")),
-            (
-                "no backscatter",
-                !listed("--bounced").contains("victim@stranger.test"),
-            ),
+            ("no backscatter", stranger.received().is_empty()),
         ];
         let broken = Vec::from_iter(
             rules
