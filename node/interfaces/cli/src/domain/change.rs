@@ -378,14 +378,27 @@ fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<S
         .unwrap_or_default();
     let mut changes = Vec::new();
     if let Some(before) = before.filter(|_| asked.primary.is_some()) {
-        changes.push(change_line(
-            "primary",
-            Some(&before.primary),
-            &after.primary,
-        ));
+        let mut problems = before.state.iter().flat_map(|state| &state.problems);
+        let is_confirmed = before.primary == after.primary && problems.any(|it| it.word == "moved");
+        changes.push(if is_confirmed {
+            format!(
+                "primary: {}, confirmed; it gets the queued mail",
+                after.primary
+            )
+        } else {
+            change_line("primary", Some(&before.primary), &after.primary)
+        });
     }
+    let own = before.and_then(|before| before.own).unwrap_or_default();
+    let own = BTreeMap::from_iter(flags::texts(&own));
     for (name, new) in flags::texts(&asked.settings.0) {
-        changes.push(change_line(name, old.get(name).map(String::as_str), &new));
+        let old = old.get(name).map(String::as_str);
+        // An own value overrides plans and later defaults, and some rules apply only while there is none.
+        changes.push(if old == Some(&new) && !own.contains_key(name) {
+            change_line(name, None, &format!("{new}, now set explicitly"))
+        } else {
+            change_line(name, old, &new)
+        });
     }
     if let Some(plan) = &asked.subscription.plan {
         let old = before.map(|before| super::or_none(&before.plan));
@@ -473,6 +486,11 @@ mod tests {
             policy: Some(Policy {
                 quota_bytes: Some(0),
                 hold_ms: Some(432_000_000),
+                keep_delivered_ms: Some(0),
+                ..Policy::default()
+            }),
+            own: Some(Policy {
+                hold_ms: Some(432_000_000),
                 ..Policy::default()
             }),
             ..Shown::default()
@@ -481,6 +499,7 @@ mod tests {
             name: "shop.example".into(),
             settings: Settings(Policy {
                 quota_bytes: Some(500_000_000),
+                keep_delivered_ms: Some(0),
                 hold_ms: Some(432_000_000),
                 ..Policy::default()
             }),
@@ -494,13 +513,19 @@ mod tests {
             changes(Some(&before), &Shown::default(), &asked),
             [
                 "lifetime: 5d, as before",
+                "keep-delivered: none, now set explicitly",
                 "quota: none -> 500 MB",
                 "plan: none -> basic"
             ]
         );
         assert_eq!(
             changes(None, &Shown::default(), &asked),
-            ["lifetime: 5d", "quota: 500 MB", "plan: basic"]
+            [
+                "lifetime: 5d",
+                "keep-delivered: none",
+                "quota: 500 MB",
+                "plan: basic"
+            ]
         );
     }
 }

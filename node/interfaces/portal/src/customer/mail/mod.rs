@@ -219,7 +219,7 @@ pub(crate) async fn list(
     render(&Page {
         frame: Frame::new(&who, domain.as_str(), "mail"),
         tabs: tabs(&list, &tally),
-        about: about(&list, &policy, has_fates),
+        about: about(&list, &policy, portal.cluster.level()),
         buttons: actions::buttons(
             list.state,
             rows.iter().any(|(row, _)| row.is_missed()),
@@ -307,12 +307,12 @@ fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
         .collect()
 }
 
-fn about(list: &List, policy: &Policy, has_fates: bool) -> String {
-    if list.state.is_finished() && !has_fates {
+fn about(list: &List, policy: &Policy, feature_level: u32) -> String {
+    if list.state.is_finished() && feature_level < level::FATES {
         return "This list becomes available when your provider has finished upgrading this service."
             .to_owned();
     }
-    let kept = kept_undelivered(policy);
+    let kept = kept_undelivered(policy, feature_level);
     match list.state {
         MailState::Queued | MailState::Refused | MailState::OnHold | MailState::Deleted => {
             String::new()
@@ -336,12 +336,16 @@ fn about(list: &List, policy: &Policy, has_fates: bool) -> String {
 }
 
 /// How long mail that ends undelivered is kept.
-pub(crate) fn kept_undelivered(policy: &Policy) -> String {
+pub(crate) fn kept_undelivered(policy: &Policy, feature_level: u32) -> String {
     if policy.keep_finished.is_zero() {
         return "The content of bounced and dropped mail is not kept.".to_owned();
     }
     let time = span_in_words(policy.keep_finished);
-    format!("Bounced and dropped mail is kept for {time}, so that you can have it delivered again.")
+    let unanswered = span_in_words(policy.unanswered_kept_for(feature_level));
+    format!(
+        "Bounced and dropped mail is kept for {time}, so that you can have it delivered again. Mail that has expired in \
+         an outage without a bounce is delivered if your server is back within {unanswered}."
+    )
 }
 
 /// How long delivered mail is kept.

@@ -153,7 +153,7 @@ pub(crate) async fn show(
         has_fates: cluster_level >= level::FATES,
         kept: format!(
             "{} {}",
-            mail::kept_undelivered(&policy),
+            mail::kept_undelivered(&policy, cluster_level),
             mail::kept_delivered(&policy)
         ),
         grace: Grace::read(&portal, &view, &record.name)?,

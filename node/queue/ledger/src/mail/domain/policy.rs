@@ -290,6 +290,15 @@ impl Policy {
         self.keep_delivered.max(self.readable_for)
     }
 
+    /// How long mail is kept for the primary's return, if it has expired without a reply or a bounce.
+    pub fn unanswered_kept_for(&self, feature_level: u32) -> Duration {
+        if feature_level < crate::level::UNANSWERED_MAIL {
+            self.keep_unanswered.min(self.keep_finished)
+        } else {
+            self.keep_unanswered
+        }
+    }
+
     /// How long mail that is delivered at this time can be redelivered.
     pub fn keep_delivered_at(&self, now: Timestamp) -> Duration {
         match self.primary_changed_at.max(self.first_primary_at) {

@@ -497,11 +497,8 @@ fn kept(facts: &Facts<'_>) -> String {
             facts.units.span(time)
         ),
     };
-    let unanswered = match facts.policy.keep_unanswered {
+    let unanswered = match facts.policy.unanswered_kept_for(facts.level) {
         Duration::ZERO => String::new(),
-        time if facts.level < level::UNANSWERED_MAIL => {
-            unanswered(facts, time.min(facts.policy.keep_finished))
-        }
         time => unanswered(facts, time),
     };
     format!(

@@ -223,8 +223,8 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "ask-primary",
         value: "WHETHER",
-        help: "Before accepting mail while the primary answers, ask it about a recipient who is on no list [unless \
-               set: yes, or no with `--recipients any`]",
+        help: "Before accepting mail while the primary answers, ask it about a recipient who is on no list, or whose \
+               sender was deferred and kept trying [unless set: yes, or no with `--recipients any`]",
         key: "ask_primary",
         kind: Kind::YesNo(|policy| &mut policy.ask_primary),
     },
