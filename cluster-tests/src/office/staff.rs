@@ -23,6 +23,9 @@ const CARLA: Person = ("carla", "carla");
 const MOVED_CARLA: Person = ("carla", "carla.moved");
 const IN_THE_END: [Person; 3] = [ANNA, NEW_BEN, MOVED_CARLA];
 
+/// One request for confirmation goes to the work mailbox for each private address.
+const REQUESTS_MAX: usize = 5;
+
 pub(super) struct Staff {
     account: String,
     domain: String,
@@ -39,11 +42,18 @@ impl Staff {
         let staff = Self { account, domain };
         staff.press(desk, &[("do", "on")]);
         staff.change_people(desk);
+        for person in IN_THE_END {
+            staff.confirm_address(desk, person);
+        }
         staff.press(desk, &[("do", "automatic"), ("after", "15")]);
         desk.recorder.record(Event::OtherMail {
-            recipients: IN_THE_END.len(),
+            recipients: IN_THE_END.len() + REQUESTS_MAX,
         });
         staff.wait_for_server(desk, "up");
+        wait_for("the delivery of the requests", || {
+            let shown = desk.ask(&["domain", "show", &staff.domain])?;
+            (shown.first()?["held_messages"] == 0).then_some(())
+        });
         server.go_away();
         staff
     }
@@ -79,6 +89,26 @@ impl Staff {
                 desk.recorder.record(Event::InboxTried { private, is_open });
             }
         }
+    }
+
+    /// The person confirms from the inbox, with a link that the administrator hands out.
+    fn confirm_address(&self, desk: &Desk, person: Person) {
+        insist(desk, "a confirmed address", |web| {
+            let admin = web.clone().try_sign_in(&self.account, PASSWORD)?;
+            let make = [("do", "make"), ("names", person.0), ("hours", "0")];
+            let sheet = fill_in(&admin, &self.inboxes(), &make)?.body;
+            let code = codes_in(&sheet)
+                .into_values()
+                .next()
+                .ok_or("the page lacks a code")?;
+            let entered = self.enter(&web, person, code)?;
+            let inbox = web.with_cookie(entered.cookie().ok_or("the code was refused")?);
+            let key = get(&inbox, "/inbox")?.field("key")?;
+            let fields = [("key", &key[..]), ("private", &self.private(person))];
+            answered(inbox.try_send_form("/inbox/private-address", &fields)?).map(drop)
+        });
+        // A link in use would stop the automatic one, and an attempt in the storm may have left several.
+        self.press(desk, &[("do", "end")]);
     }
 
     /// Returns the administrator's browser. The names differ each time, so that a repeated upload has a change to save.

@@ -127,6 +127,7 @@ const PURE: &[(&str, &[&str])] = &[
             "calamine",
             "encoding_rs",
             "icu_normalizer",
+            "jiff",
             "quick-xml",
             "serde",
             "serde_json",

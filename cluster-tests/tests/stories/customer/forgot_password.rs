@@ -109,7 +109,7 @@ pub(super) fn reset(
     page.fill("input[name=new]", NEW_PASSWORD);
     page.fill("input[name=code]", &next_code());
     page.press("Set the password");
-    page.expect("Your password was changed");
+    page.expect("Your new password is set");
     page.expect(&format!("A link to {HOME} can set a new password"));
     page.expect("You need a code when you sign in.");
     assert_eq!(other.get("/account").code, 303);

@@ -600,3 +600,12 @@ fn hostile_html_and_file_names_stay_inert_in_a_browser() {
         plain.expect("Harmless words");
     });
 }
+
+/// Opens the link in a request to confirm a private address, and agrees.
+pub(crate) fn confirm_address(web: &Web, request: &Received) {
+    let link = link_in(request, "confirm it");
+    let page = web.get(&link[link.find("/inbox/").expect("a path")..]);
+    let [address, code] = ["address", "code"].map(|it| page.field(it).expect("a form"));
+    let done = web.send_form("/inbox/confirm", &[("address", &address), ("code", &code)]);
+    assert!(done.body.contains("is confirmed"), "{done:?}");
+}

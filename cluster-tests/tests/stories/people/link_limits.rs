@@ -3,7 +3,7 @@
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Reply, Web, pass_midnight};
 
-use super::inbox::{between, web};
+use super::inbox::{between, confirm_address, web};
 use crate::{DOMAIN, NAME, PASSWORD, add_account, apart};
 
 const INBOXES: &str = "/d/example.test/inboxes";
@@ -30,12 +30,35 @@ fn baits(name: &str) -> String {
 }
 
 fn mail_links(admin: &Web) -> Reply {
-    press(admin, INBOXES, &[("do", "mail"), ("hours", "0")])
+    // Before the upgrade is finalized, addresses need no confirmation.
+    let page = admin.get(&format!("{INBOXES}/unconfirmed"));
+    if !page.body.contains("mail-unconfirmed") {
+        return press(admin, INBOXES, &[("do", "mail"), ("hours", "0")]);
+    }
+    let version = page.field("version").expect("a form");
+    press(
+        admin,
+        INBOXES,
+        &[
+            ("do", "mail-unconfirmed"),
+            ("version", &version),
+            ("hours", "0"),
+        ],
+    )
 }
 
 #[track_caller]
 fn says(reply: &Reply, text: &str) {
     assert!(reply.body.contains(text), "no {text:?} in {reply:?}");
+}
+
+/// Confirms the private address, if the work mailbox has got a request.
+fn confirm(sandbox: &Sandbox, primary: &Mailbox, mailbox: &str) {
+    sandbox.wait_until_empty();
+    let mut requests = primary.received().into_iter();
+    if let Some(request) = requests.find(|it| it.to == [format!("{mailbox}@{DOMAIN}")]) {
+        confirm_address(&web(sandbox, "n1"), &request);
+    }
 }
 
 fn ask_for_link(sandbox: &Sandbox, mailbox: &str) {
@@ -46,11 +69,12 @@ fn ask_for_link(sandbox: &Sandbox, mailbox: &str) {
 
 /// `last_node`: where the customer tries again with new mailboxes.
 fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
-    let mut world = Mailbox::new();
+    let (mut primary, mut world) = (Mailbox::new(), Mailbox::new());
+    primary.come_up();
     world.come_up();
     let relay = world.address().to_string();
     let options = [&["--relay", &relay], options].concat();
-    let sandbox = Sandbox::start_with(3, DOMAIN, Mailbox::new().address(), &options);
+    let sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &options);
     pass_midnight(&sandbox);
     add_account(&sandbox);
     let admin = web(&sandbox, "n1").sign_in(NAME, PASSWORD);
@@ -59,6 +83,7 @@ fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
         (0..COLLEAGUES).map(|number| format!("p{number}@{DOMAIN},p{number}@home.test\n"));
     save_private_addresses(&admin, &(baits("prize") + &String::from_iter(colleagues)));
     // In a pause, people can ask for links as in an outage.
+    sandbox.wait_until_empty();
     sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "1h"]);
 
     // Nothing goes out for a suspended domain.
@@ -66,11 +91,6 @@ fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
     let refused = mail_links(&admin);
     assert_eq!(refused.code, 422);
     says(&refused, "and 495 more: the domain is suspended");
-    ask_for_link(&sandbox, "prize-0");
-    wait_for("the refusal of the request", || {
-        let log = sandbox.log("n1");
-        log.contains("was not mailed").then_some(())
-    });
     let notify = ["notify", "add", "vic@stranger.test", "--domain", DOMAIN];
     let refused = sandbox.ask("n1", &notify);
     assert!(
@@ -93,12 +113,23 @@ fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
     for verb in ["off", "on"] {
         assert_eq!(press(&admin, INBOXES, &[("do", verb)]).code, 303);
     }
+    sandbox.must("n1", &["domain", "pause", DOMAIN, "--end"]);
     save_private_addresses(&admin, &baits("bonus"));
+    sandbox.wait_until_empty();
+    sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "1h"]);
     sandbox.settle();
     let refused = mail_links(&web(&sandbox, last_node).sign_in(NAME, PASSWORD));
     says(&refused, "and 95 more: one address gets at most 5");
 
     // The owner of the address can still ask for one.
+    confirm(&sandbox, &primary, "bonus-0");
+    sandbox.must("n1", &["domain", "suspend", DOMAIN]);
+    ask_for_link(&sandbox, "bonus-0");
+    wait_for("the refusal of the request", || {
+        let log = sandbox.log("n1");
+        log.contains("was not mailed").then_some(())
+    });
+    sandbox.must("n1", &["domain", "resume", DOMAIN]);
     ask_for_link(&sandbox, "bonus-0");
     world.wait_for(COLLEAGUES + PER_ADDRESS + 1);
     sandbox.wait_until_empty();

@@ -1,6 +1,7 @@
 //! A domain's people read and write mail through the cluster.
 
 mod a_year_later;
+mod access;
 mod colleagues;
 mod customers_mail;
 mod decoders;

@@ -181,7 +181,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.reload_until(&table, "404 people");
         admin.reload_until(
             &format!("{n1}/d/{DOMAIN}"),
-            "of 404 users have a private address",
+            "of 404 users have a confirmed private address",
         );
         look(&admin, "01-overview");
         admin.go(&table);
@@ -297,7 +297,10 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.reload_until(&table, "402 people");
         second.go(&format!("{n1}/inbox?as=p10@example.test"));
         second.expect("Mail me a link");
-        admin.press("Mail 2 links");
+        admin.press("Mail 1 link");
+        admin.expect("1 link is on the way");
+        admin.follow("Mail links to the others");
+        admin.press("Mail links to 1 person");
         for person in ["nora", "tom"] {
             wait_for("a link", || links_for(&world, person).pop());
         }

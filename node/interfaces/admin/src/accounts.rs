@@ -12,6 +12,7 @@ use holdfast_ledger::{Command, Role, query};
 use holdfast_operations::Error;
 use holdfast_operations::accounts::change::{self, Change, hashed, parse};
 use holdfast_operations::accounts::departure::Departure;
+use holdfast_operations::accounts::reset::effects::ResetEffects;
 use holdfast_operations::accounts::{Enrolment, NewToken};
 use holdfast_operations::domains::state::Audience;
 use holdfast_reports::ResultStream;
@@ -27,6 +28,7 @@ pub(super) async fn set(
     let cluster = call.cluster()?;
     change::check_role(&cluster, call.role, &request.name)?;
     let departure = Departure::before(&cluster.view(), &request.name)?;
+    let reset = (request.password.is_some() && !request.add).then(|| request.name.clone());
     let change = Change {
         name: request.name,
         add: request.add,
@@ -42,10 +44,15 @@ pub(super) async fn set(
         sign_out: request.sign_out,
     };
     let authenticator = &call.admin.authenticator;
+    let password = change::set(&cluster, &call.person, authenticator, change).await?;
+    let mut effects = departure.effects(&cluster, Audience::Operator).await?;
+    if let Some(name) = reset {
+        effects.extend(ResetEffects::read(&cluster, &name).await?.into_sentences());
+    }
     Ok(wire::AccountSetReply {
-        password: change::set(&cluster, &call.person, authenticator, change).await?,
+        password,
         second_factor: String::new(),
-        effects: departure.effects(&cluster, Audience::Operator).await?,
+        effects,
     })
 }
 

@@ -332,6 +332,8 @@ mod tests {
             links: Vec::new(),
             reset_address: None,
             unconfirmed_reset_address: None,
+            reset_at: None,
+            ended_tokens: Vec::new(),
         }
     }
 

@@ -129,6 +129,7 @@ pub(super) async fn inbox(
         domain,
         &names,
         lifetime,
+        handout::UnlistedUsers::Refuse,
     )
     .await?;
     let link = made.first().ok_or(Problem::NotFound)?;

@@ -17,7 +17,7 @@ pub struct PrivateAddresses(Mutex<HashMap<Domain, (Version, Arc<AddressOrigins>)
 impl PrivateAddresses {
     pub fn counts(&self, view: &dyn KvRead, domain: &Domain) -> Result<AddressCounts, KvError> {
         let created_at = query::domain(view, domain)?.map(|record| record.created_at);
-        let version = (created_at, query::people_version(view, domain)?);
+        let version = (created_at, query::addresses_version(view, domain)?);
         let known = self.0.lock().get(domain).cloned();
         let origins = match known {
             Some((of_known, origins)) if of_known == version => origins,

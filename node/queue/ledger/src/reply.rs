@@ -172,6 +172,8 @@ refusals! {
     TooManyAliases: "the inboxes of a domain have at most 50,000 aliases" unchanged;
     TooManyLinks:
         "5,000 links are mailed in a day at most; try again tomorrow";
+    TooManyAddressRequests:
+        "20,000 requests for confirmation are mailed in a day at most; try again tomorrow";
     TooMuchForAddress:
         "one address gets at most 5 such mails in a day; try again tomorrow";
     Suspended:

@@ -18,6 +18,15 @@ pub fn count_is(number: u64, noun: &str) -> String {
     format!("{} {verb}", count(number, noun))
 }
 
+/// `anna, ben and 12 more`
+pub fn some_of(names: &[String], most: usize) -> String {
+    let (named, more) = names.split_at(names.len().min(most));
+    match more.len() {
+        0 => named.join(", "),
+        more => format!("{} and {} more", named.join(", "), grouped(more as u64)),
+    }
+}
+
 /// `2,031`
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();

@@ -11,7 +11,7 @@ use holdfast_cluster_tests::story::{
 };
 use serde_json::{Value, json};
 
-use crate::people::inbox::{between, enter, fill_in, link_in, web};
+use crate::people::inbox::{between, confirm_address, enter, fill_in, link_in, web};
 use crate::{BOB, DOMAIN, PASSWORD};
 
 pub(super) const INBOXES: &str = "/d/example.test/inboxes";
@@ -154,6 +154,10 @@ impl Company {
                 ("private", &home),
             ];
             assert_eq!(fill_in(&admin, &path, &fields).code, 303);
+        }
+        let typed = self.users.iter().filter(|it| it.private == Private::Typed);
+        for request in self.primary.wait_for(typed.count()) {
+            confirm_address(&self.web(), &request);
         }
         for user in self.users.iter().filter(|it| it.is_revoked) {
             fill_in(

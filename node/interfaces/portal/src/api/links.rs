@@ -70,7 +70,15 @@ pub(super) async fn make(
     let lifetime = LinkLifetime::from_hours(&portal.cluster, new.hours.unwrap_or(0)).await;
     let lifetime = lifetime.map_err(Problem::from)?;
     let url = portal.url();
-    let made = handout::make(&portal.cluster, &url, &person, &domain, &names, lifetime);
+    let made = handout::make(
+        &portal.cluster,
+        &url,
+        &person,
+        &domain,
+        &names,
+        lifetime,
+        handout::UnlistedUsers::Refuse,
+    );
     let made = made.await.map_err(Problem::from)?;
     Ok(Json(Links {
         links: made

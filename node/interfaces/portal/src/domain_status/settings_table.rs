@@ -31,7 +31,10 @@ pub(crate) fn read(view: &dyn KvRead, domain: &Domain) -> Result<Vec<SettingRow>
     let refused = match policy.probation {
         Probation::Endless => "Kept until someone decides".to_owned(),
         Probation::For(Duration::ZERO) => "Not retried".to_owned(),
-        Probation::For(wait) => format!("Retried for at least {}", span_in_words(kept_for(wait).0)),
+        Probation::For(wait) => format!(
+            "Retried for at least {}",
+            span_in_words(kept_for(wait, query::level(view)?).0)
+        ),
     };
     let quota = quota_text(&policy, query::quota_used(view, domain)?);
     let spam = match policy.filter {

@@ -10,6 +10,7 @@ use axum::response::Response;
 use holdfast_cluster::now;
 use holdfast_ledger::{KvError, Seq, query};
 use holdfast_mail::Timestamp;
+use holdfast_mail::address::to_unicode;
 use holdfast_message::{Trust, trust};
 use holdfast_operations::mail_search::words::Words;
 use holdfast_operations::mail_search::{
@@ -18,6 +19,7 @@ use holdfast_operations::mail_search::{
 use tokio::time::Instant;
 
 use super::Visitor;
+use super::confirmation::unconfirmed_address;
 use super::sent::{self, Sent};
 use crate::Portal;
 use crate::customer::mail::{Line, PAGE, search_text};
@@ -57,6 +59,8 @@ struct Page {
     /// Sent messages that are queued for too long.
     late: u64,
     has_failed_blind_copy: bool,
+    /// The private address, if the person has not confirmed it.
+    unconfirmed: Option<String>,
     /// The person has signed in through the company's issuer, and not with a link.
     has_issuer: bool,
     /// The link ends earlier if the server returns.
@@ -142,6 +146,8 @@ async fn show(
         is_paused: query::policy(&view, &visitor.domain)?.pause().is_some(),
         late: sent::late(&view, visitor, now())?,
         has_failed_blind_copy,
+        unconfirmed: unconfirmed_address(portal, &visitor.inbox)
+            .map(|it| to_unicode(it).into_owned()),
         has_issuer: visitor.key.issuer.is_some(),
         is_prolonged: visitor.key.is_prolonged && query::is_away(&view, &visitor.domain)?,
         ends_at: query::key_end(&view, &visitor.domain, &visitor.key)?,

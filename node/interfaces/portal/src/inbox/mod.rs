@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `sign_in.rs` | signing in and out |
 //! | `company.rs` | signing in through the company's issuer, which also makes a key |
+//! | `confirmation.rs` | a user confirms the private address |
 //! | `alias.rs` | finds the mailbox for an alias that is typed at the sign-in |
 //! | `code.rs` | the random ids of forms |
 //! | `visitor.rs` | which inbox a request means, and which addresses are its own |
@@ -20,6 +21,7 @@ pub(crate) mod address_book;
 mod alias;
 pub(crate) mod code;
 pub(crate) mod company;
+mod confirmation;
 mod form;
 mod list;
 pub(crate) mod sent;
@@ -47,6 +49,13 @@ pub(crate) fn routes() -> Routes<Arc<Portal>> {
         .route("/inbox/enter", post(sign_in::enter), PUBLIC_FORM)
         .route("/inbox/company", post(sign_in::go_to_company), PUBLIC_FORM)
         .route("/inbox/link", post(sign_in::request_link), PUBLIC_FORM)
+        .route("/inbox/confirm", get(confirmation::ask), PUBLIC)
+        .route("/inbox/confirm", post(confirmation::by_code), PUBLIC_FORM)
+        .route(
+            "/inbox/private-address",
+            post(confirmation::by_visitor),
+            REVOCATION.by(Payer::Link),
+        )
         .route("/inbox/leave", get(sign_in::ask_to_leave), page)
         .route(
             "/inbox/leave",

@@ -120,7 +120,7 @@ impl Sent {
 pub(super) fn late(view: &dyn KvRead, visitor: &Visitor, now: Timestamp) -> Result<u64, KvError> {
     let rights = Rights::inbox(&visitor.domain, &visitor.inbox);
     let mut ids = Vec::new();
-    for (domain, _) in visitor.domains() {
+    for (domain, inbox) in visitor.domains() {
         for waiting in query::waiting_outside(view, domain, WAITING_MAX)? {
             let envelope = &waiting.envelope;
             if now.since(envelope.received_at) < SENT_LATE_AFTER {
@@ -131,8 +131,10 @@ pub(super) fn late(view: &dyn KvRead, visitor: &Visitor, now: Timestamp) -> Resu
                 envelope.recipients[index].address.domain() == Some(&waiting.to)
                     && (is_own || is_disclosed(envelope, index))
             };
-            if own_sender(visitor, envelope).is_some()
+            if let Some(sender) = own_sender(visitor, envelope)
                 && (0..envelope.recipients.len()).any(is_shown)
+                && query::address_held_since(view, domain, inbox, sender.local())?
+                    <= envelope.id.at()
             {
                 ids.push(envelope.id);
             }

@@ -10,8 +10,11 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_context::history;
+use holdfast_ledger::customers::inbox::GUESSES_MAX;
+use holdfast_ledger::query::GuessedKey;
 use holdfast_ledger::{Command, Refusal, level, query};
 use holdfast_mail::Domain;
+use holdfast_operations::Person;
 use holdfast_operations::inbox_links::{self, company, note_link};
 use holdfast_system::spawn;
 
@@ -148,6 +151,10 @@ pub(crate) async fn use_code(
 ) -> Result<Option<Response>, Problem> {
     let hash = inbox_links::code::hash(code);
     let browser = code::read_nonce(browser)?.to_be_bytes();
+    let guessed = query::guessed_key(&portal.cluster.view(), &hash)?;
+    if guessed.is_some() && !count_guess(portal, hash).await? {
+        return Ok(None);
+    }
     let mut visitor = Visitor::with_key(portal, address, &hash, client)?;
     if visitor.is_none()
         && let Some(mailbox) = alias::mailbox_of(portal, client, address).await?
@@ -155,6 +162,7 @@ pub(crate) async fn use_code(
         visitor = Visitor::with_key(portal, &mailbox, &hash, client)?;
     }
     let Some(visitor) = visitor else {
+        end_if_last_guess(portal, hash, client).await?;
         return Ok(None);
     };
     portal.count_use(&visitor.person().who)?;
@@ -172,6 +180,42 @@ pub(crate) async fn use_code(
     visitor
         .sign_in(portal, open_inboxes.0.first().cloned())
         .map(Some)
+}
+
+/// Returns whether the guess is allowed. The browser may have sent its form twice, and the first has used the link.
+async fn count_guess(portal: &Portal, hash: [u8; 32]) -> Result<bool, Problem> {
+    match portal
+        .change_unaudited(Command::CountInboxGuess { hash })
+        .await
+    {
+        Err(Problem::Wrong(_)) => Ok(query::guessed_key(&portal.cluster.view(), &hash)?.is_none()),
+        other => other.map(|_| true),
+    }
+}
+
+async fn end_if_last_guess(portal: &Portal, hash: [u8; 32], client: Client) -> Result<(), Problem> {
+    let key = query::guessed_key(&portal.cluster.view(), &hash)?;
+    let Some(GuessedKey { domain, name, .. }) = key.filter(|it| it.guesses >= GUESSES_MAX) else {
+        return Ok(());
+    };
+    let revoke = Command::RevokeInboxKeys {
+        domain: domain.clone(),
+        name: name.clone(),
+        hashes: vec![hash],
+    };
+    portal.change_unaudited(revoke).await?;
+    let person = Person {
+        who: "three wrong guesses".to_owned(),
+        from: client.0.to_string(),
+    };
+    note_link(
+        &portal.cluster,
+        history::LINK_REVOKED,
+        &domain,
+        &name,
+        &person,
+    );
+    Ok(())
 }
 
 /// Leads to the issuer of the address's domain. The answer does not depend on the mailbox.

@@ -26,7 +26,7 @@ pub(super) struct Prepared {
 pub(super) struct Dsn {
     pub(super) pending: PendingDsn,
     original: Envelope,
-    /// The sender's domain has a new owner, who must learn nothing of the message.
+    /// The sender's domain or address has a new owner, who must learn nothing of the message.
     is_withheld: bool,
 }
 
@@ -104,7 +104,7 @@ pub(super) async fn write(
     if !messages.is_empty() {
         tracing::info!(
             msg = %first.pending.about,
-            "no notification is written: the sender's domain has a new owner"
+            "no notification is written: the sender has left, or its domain has a new owner"
         );
         // The other messages stay pending, and the next search finds them.
         return Ok(Prepared {

@@ -123,6 +123,37 @@ macro_rules! with_inbox_commands { ($($earlier:tt)*) => { with_sign_on_commands!
     audit of domain: format!("private addresses changed for the inboxes of {}", names.join(", "));
     apply: |tx| inbox::apply::set_private_addresses(tx, domain, account, names, addresses);
 
+    /// Ask these people to confirm their private addresses. The proposer then mails the code of each hash to the work
+    /// mailbox.
+    RequestAddressConfirmations = "request_address_confirmations" {
+        domain: Domain,
+        account: String,
+        names: Vec<String>,
+        addresses: Vec<String>,
+        hashes: Vec<[u8; 32]>,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: format!("confirmation of the private address requested from {}", names.join(", "));
+    apply: |tx| inbox::confirmation::request(tx, domain, account, names, addresses, hashes);
+
+    /// `hash` is that of a request's code, or of a key that has opened the inbox.
+    ConfirmPrivateAddress = "confirm_private_address" {
+        domain: Domain,
+        name: String,
+        address: String,
+        hash: [u8; 32],
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| inbox::confirmation::confirm(tx, domain, name, address, hash);
+
+    /// Allow one more guess of the work address with this key. It comes before the guess is checked, so that guesses at
+    /// several nodes count too.
+    CountInboxGuess = "count_inbox_guess" {
+        hash: [u8; 32],
+    }
+    body: None; repeat: Repeat::Never;
+    apply: |tx| inbox::guesses::count(tx.kv, hash);
+
     /// These inboxes have read the message at this position, or have answered it.
     MarkMail = "mark_mail" {
         domain: Domain,

@@ -182,7 +182,7 @@ macro_rules! with_sign_on_commands { ($($earlier:tt)*) => { define_commands! { $
     body: None; repeat: Repeat::Never;
     apply: |tx| reset::apply::request(tx, name, address, hash);
 
-    /// Ends all sessions, and all links to issuers. `password` is a hash.
+    /// `customers/account/access.rs` says what it ends. `password` is a hash.
     ResetPassword = "reset_password" {
         name: String,
         hash: [u8; 32],
@@ -192,7 +192,7 @@ macro_rules! with_sign_on_commands { ($($earlier:tt)*) => { define_commands! { $
     audit: format!("account {name}: password reset with a mailed link");
     apply: |tx| reset::apply::reset_password(tx, name, hash, password);
 
-    /// Unlike a password that another person sets, this keeps the address for resets.
+    /// Unlike a reset, this keeps the tokens, and the links to inboxes.
     ChangeOwnPassword = "change_own_password" {
         name: String,
         epoch: u64,

@@ -173,6 +173,9 @@ fields! {
 
         Self::NoteFirstPrimary: FIRST_PRIMARIES(domain);
         Self::NoteSkippedDomain: ZONE_FACTS(domain, key, reason);
+        Self::RequestAddressConfirmations: CONFIRMED_ADDRESSES(domain, account, names, addresses, hashes);
+        Self::ConfirmPrivateAddress: CONFIRMED_ADDRESSES(domain, name, address, hash);
+        Self::CountInboxGuess: CONFIRMED_ADDRESSES(hash);
     }
 }
 

@@ -291,6 +291,16 @@ pub const FIRST_PRIMARIES: u32 = 11;
 /// Mail that expires before the primary has answered it is kept for longer, and missed mail stays listed.
 pub const UNANSWERED_MAIL: u32 = 11;
 
+/// A password reset ends tokens and links (`customers/account/access.rs`), an unlisted person gets no link, and a
+/// leaver's sent mail causes no notification.
+pub const ENDED_ACCESS: u32 = 11;
+
+/// A private address gets links by itself only if its user has confirmed it (`customers/inbox/confirmation.rs`).
+pub const CONFIRMED_ADDRESSES: u32 = 11;
+
+/// A short probation keeps the day after an outage.
+pub const SHORT_PROBATIONS: u32 = 11;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < WRITERS {

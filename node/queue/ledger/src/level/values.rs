@@ -153,7 +153,7 @@ variants! {
         DeliveryPaused, PauseReminder, DeliveryResumed, ServerChangeRequested, ServerChangeCancelled, ServerChanged,
         ColleagueJoined), SINGLE_SIGN_ON(IssuerChosen, IssuerRemoved), ALARMS(AlarmRaised, AlarmReminder, AlarmCleared),
         LASTING_PREPARATION(AddressesWait, FeedFailed), ISSUER_CHECKS(IssuerFailed, IssuerUnused),
-        MOVED_SERVERS(ServerMoved), ZONE_FACTS(FirstMxChanged, DomainSkipped);
+        MOVED_SERVERS(ServerMoved), ZONE_FACTS(FirstMxChanged, DomainSkipped), ENDED_ACCESS(TokensEnded);
 }
 
 impl NeedsLevel for PickupAcl {

@@ -188,8 +188,8 @@ pub(crate) fn leaver(domain: &Domain, name: &str) -> Vec<u8> {
     [&of_domain(LEAVERS, domain)[..], name.as_bytes()].concat()
 }
 
-pub(crate) fn link_mail(message: &[u8]) -> Vec<u8> {
-    [LINK_MAILS, message].concat()
+pub(crate) fn link_mail(message_or_key: &[u8]) -> Vec<u8> {
+    [LINK_MAILS, message_or_key].concat()
 }
 
 /// Without a name: the prefix of the marks of the domain's inboxes.

@@ -139,9 +139,9 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "STAGED_PEOPLE",
             "UNSETTLED_PEOPLE",
             // At most one for an inbox.
-            "LINK_MAILS",
             "BOUND_PEOPLE",
             // At most one for a key.
+            "LINK_MAILS",
             "FORMER_MAILBOXES",
             // At most 100,000 for a domain, and only while it has mail of their time.
             "LEAVERS",

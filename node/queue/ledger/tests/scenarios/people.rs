@@ -62,8 +62,15 @@ impl Stage {
                 let counts = origins.counts(kv, &domain(home)).unwrap();
                 vec![format!(
                     "{} usable, {} waiting",
-                    counts.usable, counts.waiting
+                    counts.confirmed + counts.inherited + counts.unconfirmed,
+                    counts.waiting
                 )]
+            }
+            ["consents", home] => {
+                let inboxes = query::inboxes(kv, &domain(home)).unwrap().into_iter();
+                Vec::from_iter(
+                    inboxes.filter_map(|it| Some(format!("{}: {:?}", it.name, it.consent()?))),
+                )
             }
             ["makers", home] => {
                 let mut lines = Vec::new();

@@ -140,8 +140,8 @@ mod tests {
         assert!(fixture.is_good(&shown, 1_999) && !fixture.is_good(&shown, 2_000));
         let more = Credentials::token(&fixture.ann(), [7; 16], Scopes::ALL);
         assert!(!fixture.is_good(&more, 1_000));
-        fixture.change(AccountChange::Password("other".to_owned()));
-        assert!(fixture.is_good(&shown, 1_000), "tokens have no password");
+        fixture.change(AccountChange::SignOut);
+        assert!(fixture.is_good(&shown, 1_000), "tokens have no session");
         fixture.change(AccountChange::RemoveToken([7; 16]));
         assert!(!fixture.is_good(&shown, 1_000));
     }

@@ -36,7 +36,7 @@ fn sentences(
     let mut says = Vec::new();
     let to = destination(&after, domain)?;
     let is_moved = to != destination(view, domain)?;
-    let probation = shorter_probation(&old, &new);
+    let probation = shorter_probation(&old, &new, query::level(view)?);
     let waiting = if is_moved || probation.is_some() {
         waiting_mail(view, domain)?
     } else {
@@ -55,10 +55,24 @@ fn sentences(
             format!("The shorter probation affects {waiting}. Refused mail bounces {when}.")
         }));
     }
+    let [old_login, new_login] = [
+        query::route(view, domain)?.login,
+        query::route(&after, domain)?.login,
+    ];
+    if let Some((user, _)) = old_login.filter(|_| is_moved && new_login.is_none()) {
+        says.push(login_ends(domain, &user));
+    }
     if old.reading == Reading::On && new.reading != Reading::On {
         says.push(inboxes_end(1, links(view, domain, now)?));
     }
     Ok(says)
+}
+
+pub fn login_ends(domain: &impl std::fmt::Display, user: &str) -> String {
+    format!(
+        "The login {user} ends, because its secret was for the former primary. If the new one needs a login: holdfast \
+         domain route {domain} --login USER --secret-file FILE"
+    )
 }
 
 fn destination(view: &dyn KvRead, domain: &Domain) -> Result<String, KvError> {
@@ -85,14 +99,14 @@ fn waiting_mail(view: &dyn KvRead, domain: &Domain) -> Result<Option<String>, Kv
 }
 
 /// When refused mail bounces, if that is earlier than before.
-fn shorter_probation(old: &Policy, new: &Policy) -> Option<String> {
+fn shorter_probation(old: &Policy, new: &Policy, feature_level: u32) -> Option<String> {
     let Probation::For(probation) = new.probation else {
         return None;
     };
     if matches!(old.probation, Probation::For(before) if before <= probation) {
         return None;
     }
-    let (usual, after_outage) = kept_for(probation);
+    let (usual, after_outage) = kept_for(probation, feature_level);
     let when = format!("{} after its first refusal", span_in_words(usual));
     Some(match (usual.is_zero(), after_outage.is_zero()) {
         (true, _) => "at its next refusal, also after an outage".to_owned(),

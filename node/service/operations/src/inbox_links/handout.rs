@@ -10,6 +10,31 @@ use holdfast_mail::Domain;
 use super::{Link, LinkLifetime, note_link};
 use crate::{Error, Person};
 
+/// What [`make`] does with a user whose mailbox is not on the list of recipients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum UnlistedUsers {
+    Refuse,
+    /// An administrator has seen their names.
+    Allow,
+}
+
+/// The users among `names` whose mailbox is not on the list of recipients.
+pub fn unlisted_users(
+    view: &dyn KvRead,
+    domain: &Domain,
+    names: &[String],
+) -> Result<Vec<String>, KvError> {
+    let mut unlisted = Vec::new();
+    for name in names {
+        if !query::takes_mail_for(view, domain, name)?
+            && query::inbox(view, domain, name)?.is_some()
+        {
+            unlisted.push(name.clone());
+        }
+    }
+    Ok(unlisted)
+}
+
 /// Makes a link for each of `names`. An error can leave hashes in the ledger, but their codes were never shown.
 pub fn make<'a>(
     cluster: &'a Cluster,
@@ -18,13 +43,14 @@ pub fn make<'a>(
     domain: &'a Domain,
     names: &'a [String],
     lifetime: LinkLifetime,
+    unlisted: UnlistedUsers,
 ) -> BoxFuture<'a, Result<Vec<Link>, Error>> {
     Box::pin(async move {
         if names.is_empty() {
             return Err(Error::wrong("name at least one mailbox"));
         }
         for name in names {
-            check_mailbox(&cluster.view(), domain, name)?;
+            check_mailbox(&cluster.view(), domain, name, unlisted)?;
         }
         let mut all = Vec::new();
         for names in names.chunks(NEW_KEYS_MAX) {
@@ -49,13 +75,20 @@ pub fn make<'a>(
     })
 }
 
-fn check_mailbox(view: &dyn KvRead, domain: &Domain, name: &str) -> Result<(), Error> {
-    if !query::takes_mail_for(view, domain, name)? {
+fn check_mailbox(
+    view: &dyn KvRead,
+    domain: &Domain,
+    name: &str,
+    unlisted: UnlistedUsers,
+) -> Result<(), Error> {
+    let inbox = query::inbox(view, domain, name)?;
+    let is_allowed = unlisted == UnlistedUsers::Allow && inbox.is_some();
+    if !is_allowed && !query::takes_mail_for(view, domain, name)? {
         return Err(Error::wrong(format!(
             "{name} is not in your list of recipients, so it gets no mail here"
         )));
     }
-    if query::inbox(view, domain, name)?.is_some_and(|inbox| inbox.is_disabled) {
+    if inbox.is_some_and(|inbox| inbox.is_disabled) {
         return Err(Error::wrong(format!(
             "{name} is disabled, and gets no link"
         )));

@@ -18,6 +18,7 @@ use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_system::spawn;
 use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 
 use super::LinkLifetime;
 use super::message::{Mailer, Occasion, Prepared};
@@ -48,7 +49,9 @@ pub enum Whom {
     NotMailed,
     /// Also the people who have not used their link.
     NotInUse,
-    /// The person with this mailbox, even if a link has bounced or is in use.
+    /// The people who have not confirmed their private address. The administrator has seen this version of the people.
+    Unconfirmed { version: u64 },
+    /// The person with this mailbox, even if a link has bounced or is in use, or `query::link_reservation` has a doubt.
     Only(String),
 }
 
@@ -61,57 +64,73 @@ pub struct Mailed {
 }
 
 impl Mailed {
-    fn leave_out(&mut self, name: &str, why: &str) {
+    pub(super) fn leave_out(&mut self, name: &str, why: &str) {
         let names = self.left_out.entry(why.to_owned()).or_default();
         names.push(name.to_owned());
     }
 }
 
 /// Mails links in the name of the account `person`. The work continues if the caller stops waiting.
-pub async fn mail(
-    cluster: &Cluster,
-    portal_url: &str,
-    person: &Person,
-    domain: &Domain,
+pub fn mail<'a>(
+    cluster: &'a Cluster,
+    portal_url: &'a str,
+    person: &'a Person,
+    domain: &'a Domain,
     whom: Whom,
     lifetime: LinkLifetime,
-) -> Result<Mailed, Error> {
-    let lock = cluster.cache::<Locks>().for_domain(domain);
-    let lock = lock.lock_owned().await;
-    cluster.read_barrier().await;
-    let (cluster, portal_url) = (cluster.clone(), portal_url.to_owned());
-    let (person, domain) = (person.clone(), domain.clone());
-    let mailing = spawn(async move {
-        let _lock = lock;
-        let mailer = Mailer {
-            cluster: &cluster,
-            portal_url: &portal_url,
-            domain: &domain,
-            account: &person.who,
-            person: &person,
-            occasion: Occasion::Administrator,
-        };
-        mail_in_parts(&mailer, whom, lifetime).await
-    });
-    mailing.await.map_err(Error::broken)?
+) -> BoxFuture<'a, Result<Mailed, Error>> {
+    Box::pin(async move {
+        let (portal_url, person, of) = (portal_url.to_owned(), person.clone(), domain.clone());
+        let mailing = in_turn(cluster, domain, move |cluster| async move {
+            if let Whom::Unconfirmed { version } = whom
+                && version != query::people_version(&cluster.view(), &of)?
+            {
+                return Err(Refusal::PeopleChanged.into());
+            }
+            let mailer = Mailer {
+                cluster: &cluster,
+                portal_url: &portal_url,
+                domain: &of,
+                account: &person.who,
+                person: &person,
+                occasion: Occasion::Administrator,
+            };
+            let (reader, domain) = (cluster.clone(), of.clone());
+            let selecting = cluster.read_long(move |view| select(&reader, view, &domain, &whom));
+            let (allowed, mailed) = selecting.await?;
+            let command =
+                |prepared| add_keys(&mailer, mailer.account, prepared, lifetime.expires_at());
+            mail_in_parts(&mailer, &allowed, mailed, command).await
+        });
+        mailing.await.map_err(Error::broken)?
+    })
 }
 
-async fn mail_in_parts(
+/// Starts a task that runs when the domain's earlier mailings at this node have ended.
+pub(super) fn in_turn<F: Future<Output = Result<Mailed, Error>> + Send>(
+    cluster: &Cluster,
+    domain: &Domain,
+    mailing: impl FnOnce(Cluster) -> F + Send + 'static,
+) -> JoinHandle<Result<Mailed, Error>> {
+    let lock = cluster.cache::<Locks>().for_domain(domain);
+    let cluster = cluster.clone();
+    spawn(async move {
+        let _turn = lock.lock_owned().await;
+        cluster.read_barrier().await;
+        mailing(cluster).await
+    })
+}
+
+/// `command` allows the mails of one part. `mailed` has the people who are left out already.
+pub(super) async fn mail_in_parts(
     mailer: &Mailer<'_>,
-    whom: Whom,
-    lifetime: LinkLifetime,
+    allowed: &[(String, Address)],
+    mut mailed: Mailed,
+    command: impl Fn(Prepared) -> Command,
 ) -> Result<Mailed, Error> {
-    let (cluster, domain) = (mailer.cluster.clone(), mailer.domain.clone());
-    let selecting = mailer
-        .cluster
-        .read_long(move |view| select(&cluster, view, &domain, &whom));
-    let (allowed, mut mailed) = selecting.await?;
     for (at, part) in allowed.chunks(NEW_KEYS_MAX).enumerate() {
-        let command = |prepared| {
-            let command = add_keys(mailer, mailer.account, prepared, lifetime.expires_at());
-            mailer.person.gives(command)
-        };
-        let results = match mailer.send(part, command).await {
+        let audited = |prepared| mailer.person.gives(command(prepared));
+        let results = match mailer.send(part, audited).await {
             Ok(results) => results,
             Err(error) if at == 0 => return Err(error),
             Err(error) => {
@@ -164,12 +183,20 @@ fn mailboxes(
     let states: &[LinkState] = match whom {
         Whom::NotMailed => &[LinkState::NotMailed],
         Whom::NotInUse => &[LinkState::NotMailed, LinkState::Mailed],
+        Whom::Unconfirmed { .. } => &[LinkState::Unconfirmed],
         Whom::Only(name) => return Ok(vec![name.clone()]),
     };
     let mut found = Vec::new();
     for inbox in query::each_inbox(view, domain) {
         let inbox = inbox?;
-        if states.contains(&query::link_state(view, domain, &inbox, now)?) {
+        let state = match query::link_state(view, domain, &inbox, now)? {
+            // One link against a reservation does not allow the next.
+            LinkState::Mailed if *whom == Whom::NotInUse => {
+                query::link_reservation(view, domain, &inbox)?.unwrap_or(LinkState::Mailed)
+            }
+            state => state,
+        };
+        if states.contains(&state) {
             found.push((inbox.keys.last().map(|key| key.made_at), inbox.name));
         }
     }

@@ -1,5 +1,7 @@
 //! Writes and submits mail to people's private addresses. A customer has chosen those, so the mail has no text of the
 //! customer. It names the domain, but not the mailbox: a stranger at a mistyped address must not get in with one click.
+//!
+//! Only the request to confirm a private address goes to the work mailbox.
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
@@ -27,6 +29,8 @@ pub(super) enum Occasion {
     ServerDown,
     /// The only mail without a link.
     ServerBack,
+    /// Its link confirms the private address, and opens no inbox.
+    AddressRequest,
 }
 
 pub(super) struct Mailer<'a> {
@@ -70,16 +74,23 @@ impl Mailer<'_> {
         let mut prepared = Prepared::default();
         let mut submissions = Vec::new();
         for (name, address) in to {
-            let (text, link) = self.text(name)?;
+            let (text, link) = self.text(name, address)?;
             let draft = self.cluster.acceptor().begin();
             prepared.names.push(name.clone());
             prepared.addresses.push(address.as_str().to_owned());
             prepared.messages.push(draft.id());
             prepared.hashes.extend(link.as_ref().map(Link::hash));
-            submissions.push(self.submit(draft, address.clone(), text, &branding).boxed());
+            let recipient = match self.occasion {
+                Occasion::AddressRequest => work_address(self.domain, name)?,
+                _ => address.clone(),
+            };
+            submissions.push(self.submit(draft, recipient, text, &branding).boxed());
         }
         commit(self.cluster, command(prepared), deadline()).await?;
-        if self.occasion != Occasion::ServerBack {
+        if !matches!(
+            self.occasion,
+            Occasion::ServerBack | Occasion::AddressRequest
+        ) {
             for (name, _) in to {
                 note_link(self.cluster, LINK_MADE, self.domain, name, self.person);
             }
@@ -128,7 +139,7 @@ impl Mailer<'_> {
         }
     }
 
-    fn text(&self, name: &str) -> Result<(Text, Option<Link>), Error> {
+    fn text(&self, name: &str, private: &Address) -> Result<(Text, Option<Link>), Error> {
         let why = match self.occasion {
             Occasion::Administrator => "Your administrator has sent you this sign-in link.",
             Occasion::Request => {
@@ -139,6 +150,13 @@ impl Mailer<'_> {
                 "We cannot reach the server now. Your administrator has asked us to send you this link in that case."
             }
             Occasion::ServerBack => return Ok((Text::of_return(self.domain), None)),
+            Occasion::AddressRequest => {
+                let link = Link::new(self.portal_url, self.domain, name)?;
+                return Ok((
+                    Text::of_request(self.portal_url, &link, private),
+                    Some(link),
+                ));
+            }
         };
         let link = Link::new(self.portal_url, self.domain, name)?;
         let mut text = Text::of_link(self.portal_url, self.domain, &link, why);
@@ -150,6 +168,10 @@ impl Mailer<'_> {
         }
         Ok((text, Some(link)))
     }
+}
+
+pub(super) fn work_address(domain: &Domain, name: &str) -> Result<Address, Error> {
+    Address::parse(&format!("{name}@{}", domain.own_name()), true).map_err(Error::wrong)
 }
 
 impl Text {
@@ -175,6 +197,31 @@ impl Text {
                 ),
                 care.into(),
                 linked("For a second device, ask for another link: ", sign_in_url),
+            ],
+        }
+    }
+
+    fn of_request(portal_url: &str, link: &Link, private: &Address) -> Self {
+        let query = url::form_urlencoded::Serializer::new(String::new())
+            .append_pair("address", &link.address)
+            .append_pair("code", &link.code)
+            .finish();
+        let purpose = format!(
+            "While your company's mail server is down, you can read and answer your mail in a browser. Your \
+             administrator has asked us to send the sign-in link for that to {}.",
+            private.to_unicode()
+        );
+        Self {
+            subject: "Please confirm your private address".to_owned(),
+            paragraphs: vec![
+                purpose.into(),
+                Paragraph {
+                    text: "If that address is yours, confirm it: ".to_owned(),
+                    link: Some(format!("{}/inbox/confirm?{query}", portal_url.trim_end_matches('/'))),
+                },
+                "If it is not yours, do not confirm it, and tell your administrator. You are never asked for a password."
+                    .to_owned()
+                    .into(),
             ],
         }
     }

@@ -6,9 +6,11 @@
 //! | `company.rs` | a sign-in at the company's issuer, in place of a link |
 //! | `handout.rs` | links that an account or a program hands out, and their end |
 //! | `mailing.rs` | links by mail, from an administrator or on a person's request |
+//! | `address_requests.rs` | asks users to confirm their private addresses |
 //! | `automatic.rs` | mail at the beginning and the end of an outage, without an administrator |
 //! | `message.rs` | the words of all these mails, and their submission |
 
+mod address_requests;
 mod automatic;
 pub mod code;
 pub mod company;
@@ -26,6 +28,7 @@ use holdfast_ledger::level;
 use holdfast_mail::{Domain, Timestamp};
 
 use crate::{Error, Person};
+pub use address_requests::{Requested, can_be_asked, request_confirmations};
 pub use automatic::{choose_automatic, decline, run};
 pub use mailing::{Mailed, Whom, mail, mail_on_request};
 

@@ -174,8 +174,7 @@ fn for_inbox(
     inbox: &Inbox,
     mut row: MailRow,
 ) -> Result<Option<MailRow>, KvError> {
-    let is_earlier = inbox.mail_since.is_some_and(|since| row.id.at() < since);
-    if is_earlier || !INBOX_STATES.contains(&row.state) {
+    if !INBOX_STATES.contains(&row.state) {
         return Ok(None);
     }
     let domain = row.domain.own_name();

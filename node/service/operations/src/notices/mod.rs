@@ -42,6 +42,7 @@ pub fn event_type(event: &Event) -> &'static str {
         EventKind::ServerChangeCancelled => "server.change_cancelled",
         EventKind::ServerChanged => "server.changed",
         EventKind::ColleagueJoined => "colleague.joined",
+        EventKind::TokensEnded => "account.tokens_ended",
         EventKind::IssuerChosen => "issuer.chosen",
         EventKind::IssuerRemoved => "issuer.removed",
         EventKind::IssuerFailed => "issuer.failed",

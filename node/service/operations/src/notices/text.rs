@@ -103,6 +103,9 @@ pub(crate) fn subject(event: &Event) -> String {
         EventKind::FirstMxChanged => format!("The first MX of {name} has changed"),
         EventKind::DomainSkipped => format!("{name} lists the backup servers, and was not added"),
         EventKind::ColleagueJoined => format!("A colleague now has an account for {name}"),
+        EventKind::TokensEnded => {
+            format!("A program that sends or fetches mail of {name} needs a new token")
+        }
         EventKind::IssuerChosen => format!("Single sign-on was turned on for {name}"),
         EventKind::IssuerRemoved => format!("Single sign-on was turned off for {name}"),
         EventKind::IssuerFailed => format!("Single sign-on for {name} does not work"),
@@ -217,7 +220,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
         }
         EventKind::ServerChangeRequested => format!(
             "The account {account} has asked to send all mail to {server} from {to} on. If you did not expect this, \
-             cancel it in the portal or tell your provider before that time, and have the account's password changed."
+             cancel it in the portal or tell your provider before that time, and have the account's password reset."
         ),
         EventKind::ServerChangeCancelled => {
             format!(
@@ -246,10 +249,15 @@ fn paragraphs(event: &Event) -> Vec<String> {
         EventKind::ColleagueJoined => format!(
             "{account} has used an invitation at {from}. If you did not expect this, remove the account in the portal."
         ),
+        EventKind::TokensEnded => format!(
+            "The password of the account {account} was reset at {from}. That has ended these tokens: {}. A server or \
+             program that uses one cannot send or fetch mail until it has a new token. Queued mail is kept.",
+            plain(&event.reason)
+        ),
         EventKind::IssuerChosen => format!(
             "The account {account} has chosen the sign-in service {} at {from}. That service can open your users' \
              inboxes. If you did not expect this, turn it off in the portal or tell your provider at once, and have \
-             the account's password changed.",
+             the account's password reset.",
             plain(&event.reason)
         ),
         EventKind::IssuerRemoved => format!(
@@ -288,6 +296,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
             event.kind(),
             EventKind::ServerBack
                 | EventKind::BacklogDelivered
+                | EventKind::TokensEnded
                 | EventKind::IssuerChosen
                 | EventKind::IssuerRemoved
         );
@@ -350,6 +359,7 @@ fn path(event: &Event) -> String {
         kind if event.domain.is_empty() || kind == EventKind::DomainSkipped => {
             return "/".to_owned();
         }
+        EventKind::TokensEnded => return "/account".to_owned(),
         // The advice in this event is about the inboxes.
         EventKind::ServerDown if !event.fix.is_empty() => "/inboxes",
         EventKind::BacklogDelivered | EventKind::ServerRefuses if event.refused > 0 => {

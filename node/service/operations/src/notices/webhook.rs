@@ -359,6 +359,10 @@ fn data(event: &Event, text: &Text) -> Value {
         ],
         EventKind::IssuerRemoved => vec![("issuer", json!(event.reason))],
         EventKind::ColleagueJoined => vec![("account", json!(event.account))],
+        EventKind::TokensEnded => vec![
+            ("account", json!(event.account)),
+            ("tokens", json!(event.reason)),
+        ],
         EventKind::AlarmRaised
         | EventKind::AlarmReminder
         | EventKind::AlarmCleared

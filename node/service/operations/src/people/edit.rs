@@ -6,10 +6,10 @@ use holdfast_ledger::customers::inbox::{ALIASES_MAX, CATCH_ALL};
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::address::to_unicode;
 
-use super::Editor;
 use super::roster::{Access, Roster};
 use super::store::Draft;
 use super::typed::{self, Domains};
+use super::{Editor, LeaverAccounts};
 use crate::Error;
 
 /// Attempts to save a form while others change the same domain's people.
@@ -57,6 +57,16 @@ impl Editor<'_> {
         });
         saving.await?;
         Ok(mailbox)
+    }
+
+    /// What the removal of a person would do to the domain's accounts. Disabling the person does the same.
+    pub async fn accounts_at_stake(self, mailbox: &str) -> Result<LeaverAccounts, Error> {
+        let mailbox = mailbox.to_owned();
+        let found = self.draft(move |view, mut draft| {
+            draft.after.0.remove(&mailbox);
+            Ok(draft.leaver_accounts(view)?)
+        });
+        found.await
     }
 
     pub async fn remove_person(self, mailbox: &str, removes_recipients: bool) -> Result<(), Error> {

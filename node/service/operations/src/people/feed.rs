@@ -74,15 +74,16 @@ impl Editor<'_> {
             .decode(self.domain.as_str(), PeopleInput::Entries, entries.into())
             .await?;
         let directory = Directory::from_source(&source.source);
+        let version = source.version;
         let drafted = self.draft(move |view, mut draft| {
+            draft.source = version;
             draft.domains.readable = vec![draft.domains.own.clone()];
             let import = draft.import(export.people, directory);
             let (after, shortfall) = fed(&draft.before, &import, gap, may_remove, &draft.domains);
             draft.after = after;
             Ok((draft.finish(view)?, shortfall))
         });
-        let (mut change, shortfall) = drafted.await?;
-        change.source = source.version;
+        let (change, shortfall) = drafted.await?;
         self.store(change).await.map_err(about_source)?;
         Ok(shortfall)
     }

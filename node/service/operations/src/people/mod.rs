@@ -2,11 +2,12 @@
 //!
 //! Each way reads the stored people as a [`Roster`], and changes a copy. `store.rs` checks that the copy fits, and
 //! commits the difference. `identity.rs` decides who a list's rows are, and `merge.rs` what the list may change.
-//! `waiting.rs` keeps the private addresses of an account that has left.
+//! `waiting.rs` keeps the private addresses of an account that has left, and `leavers.rs` ends the accounts of people who leave.
 
 mod edit;
 pub(crate) mod feed;
 mod identity;
+mod leavers;
 mod lookup;
 mod merge;
 mod roster;
@@ -28,6 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::{Error, Fix, Person};
 pub use edit::{Group, GroupForm, PersonForm};
 pub use identity::NameChange;
+pub use leavers::LeaverAccounts;
 pub use roster::Roster;
 use store::Draft;
 pub use typed::{local_part, mailbox, typed_mailboxes};
@@ -56,8 +58,9 @@ impl Editor<'_> {
         self.cluster.read_barrier().await;
         self.check_right()?;
         let (domain, account) = (self.domain.clone(), self.account.clone());
+        let now = self.cluster.time();
         let read = move |view: &dyn KvRead| {
-            Draft::read(view, &domain, &account).map(|draft| change(view, draft))
+            Draft::read(view, &domain, &account, now).map(|draft| change(view, draft))
         };
         self.cluster.read_long(read).await?
     }
@@ -86,7 +89,11 @@ impl Editor<'_> {
         let running = async move { holdfast_decoder::run(&customer, job, &[&bytes[..]]).await };
         let task = AbortOnDropHandle::new(spawn(running));
         match task.await.map_err(Error::broken)? {
-            Ok(done) => done.answer.map_err(Error::wrong),
+            Ok(done) => {
+                let mut export = done.answer.map_err(Error::wrong)?;
+                export.people.disable_expired(self.cluster.time());
+                Ok(export)
+            }
             Err(Failed::TooCostly) => Err(Error::wrong(
                 "the list takes too much memory or time to read",
             )),
@@ -98,5 +105,7 @@ impl Editor<'_> {
     }
 }
 
+#[cfg(test)]
+mod access_tests;
 #[cfg(test)]
 mod tests;

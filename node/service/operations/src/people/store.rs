@@ -6,17 +6,18 @@ use holdfast_cluster::ProposeError;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::inbox::{self, Entry};
 use holdfast_ledger::{Command, KvError, KvRead, RECIPIENTS_MAX, Reply, level, query};
-use holdfast_mail::Domain;
 use holdfast_mail::readable::grouped;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_recipient_files::people::People;
 use holdfast_recipient_files::{Difference, EVERYONE};
 
 use super::Editor;
 use super::identity::Directory;
+use super::leavers::LeaverAccounts;
 use super::merge::Import;
 use super::roster::Roster;
 use super::typed::Domains;
-use crate::audit::{commit, deadline, done};
+use crate::audit::{deadline, done};
 use crate::domains::recipients;
 use crate::{Error, Fix};
 
@@ -32,16 +33,20 @@ pub(super) struct Draft {
     /// The cluster has [`level::PEOPLE_LIST`].
     pub(super) has_list_level: bool,
     has_id_level: bool,
+    editor: String,
+    now: Timestamp,
+    /// The version of the source that asks for the change. 0: a person does.
+    pub(super) source: u64,
 }
 
 /// A change that fits. Only [`Draft::finish`] makes one.
 pub(super) struct Change {
-    entries: Vec<Entry>,
+    pub(super) entries: Vec<Entry>,
     recipients: recipients::Change,
     /// The version of the people that the change rests on. `None`: the cluster's level has none.
     version: Option<u64>,
-    /// The version of the source that asks for the change. 0: a person does.
-    pub(super) source: u64,
+    source: u64,
+    pub(super) accounts: LeaverAccounts,
 }
 
 impl Draft {
@@ -49,6 +54,7 @@ impl Draft {
         view: &dyn KvRead,
         domain: &Domain,
         account: &Account,
+        now: Timestamp,
     ) -> Result<Self, KvError> {
         let mut readable = Vec::new();
         for other in &account.domains {
@@ -68,6 +74,9 @@ impl Draft {
             recipients: recipients::Change::default(),
             has_list_level: query::level(view)? >= level::PEOPLE_LIST,
             has_id_level: query::level(view)? >= level::DIRECTORY_IDS,
+            editor: account.name.clone(),
+            now,
+            source: 0,
         })
     }
 
@@ -112,6 +121,12 @@ impl Draft {
         Ok(self.after.misfit().or(of_recipients))
     }
 
+    pub(super) fn leaver_accounts(&self, view: &dyn KvRead) -> Result<LeaverAccounts, KvError> {
+        let leavers = self.after.leavers_from(&self.before);
+        let (domain, is_present) = (&self.domains.own, self.source == 0);
+        LeaverAccounts::read(view, domain, &leavers, &self.editor, is_present, self.now)
+    }
+
     pub(super) fn finish(self, view: &dyn KvRead) -> Result<Change, Error> {
         if let Some(why) = self.misfit(view)? {
             return Err(Error::wrong(why));
@@ -126,11 +141,12 @@ impl Draft {
         }
         Ok(Change {
             entries,
+            accounts: self.leaver_accounts(view)?,
             recipients: self.recipients,
             version: self
                 .has_list_level
                 .then_some(query::people_version(view, &self.domains.own)?),
-            source: 0,
+            source: self.source,
         })
     }
 }
@@ -177,7 +193,13 @@ impl Editor<'_> {
         )
         .await?;
         let says = switch.sentence() + &details;
-        commit(self.cluster, self.person.says(says, switch), deadline()).await?;
+        // The accounts end in the same entry. Otherwise a failure could leave an account that no list names.
+        let ends = change.accounts.commands.into_iter();
+        let mut commands = vec![self.person.says(says, switch)];
+        commands.extend(ends.map(|it| self.person.gives(it)));
+        let replies = self.cluster.propose_together(commands, deadline()).await?;
+        self.cluster.read_barrier().await;
+        replies.into_iter().try_for_each(|it| done(it).map(drop))?;
         if let Err(error) = self.settle(false).await {
             tracing::debug!(domain = %self.domain, %error, "the sweep will settle the saved people");
         }
@@ -281,6 +303,7 @@ fn details(
     Change {
         entries,
         recipients,
+        accounts,
         ..
     }: &Change,
 ) -> String {
@@ -306,8 +329,9 @@ fn details(
     let (added, removed) = (recipients.add.len(), recipients.remove.len());
     let counts =
         (added + removed > 0).then(|| format!("; recipients: {added} added, {removed} removed"));
-    counts
-        .into_iter()
+    let kept = accounts.kept.iter();
+    kept.map(|name| format!("; the account {name} keeps its access"))
+        .chain(counts)
         .chain(lists.into_iter().flatten())
         .collect()
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use holdfast_decoder::lists::{Export, PeopleInput};
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::readable::grouped;
+use holdfast_mail::readable::some_of;
 use holdfast_recipient_files::EVERYONE;
 
 use super::Editor;
@@ -72,7 +72,7 @@ pub struct Proposal {
     pub loses_most: bool,
     /// Why the file cannot be saved.
     pub misfit: Option<String>,
-    /// Sentences about what is left out.
+    /// Sentences about what is left out, and about the accounts of people who leave.
     pub notes: Vec<String>,
 }
 
@@ -277,7 +277,7 @@ fn notes(view: &dyn KvRead, draft: &Draft, import: &Import) -> Result<Vec<String
     let strangers = BTreeSet::from_iter(strangers.cloned());
     let lists = [
         (
-            "Left out are members and groups without an address of yours, aliases that are another's mailbox, and private addresses that are not one outside address. Look at the rows of",
+            "Left out are members and groups without an address of yours, aliases that are another's mailbox, private addresses that are not one outside address, and expiry dates that are not written like 2027-12-31. Look at the rows of",
             &import.people.incomplete,
         ),
         (
@@ -293,8 +293,9 @@ fn notes(view: &dyn KvRead, draft: &Draft, import: &Import) -> Result<Vec<String
         lists
             .iter()
             .filter(|(_, names)| !names.is_empty())
-            .map(|(text, names)| format!("{text} {}.", some_of(names))),
+            .map(|(text, names)| format!("{text} {}.", named(names))),
     );
+    notes.extend(draft.leaver_accounts(view)?.sentences());
     let domain = &draft.domains.own;
     let facts = [
         (
@@ -323,10 +324,7 @@ fn notes(view: &dyn KvRead, draft: &Draft, import: &Import) -> Result<Vec<String
     Ok(notes)
 }
 
-fn some_of(names: &BTreeSet<String>) -> String {
-    let first = Vec::from_iter(names.iter().take(NAMED_MAX).map(|it| to_unicode(it))).join(", ");
-    match names.len().saturating_sub(NAMED_MAX) {
-        0 => first,
-        more => format!("{first} and {} more", grouped(more as u64)),
-    }
+fn named(names: &BTreeSet<String>) -> String {
+    let names = names.iter().map(|it| to_unicode(it).into_owned());
+    some_of(&Vec::from_iter(names), NAMED_MAX)
 }

@@ -59,7 +59,7 @@ pub fn notices(view: &dyn KvRead) -> Result<Vec<Finding>, KvError> {
         return Ok(vec![Notices.fault(
             "",
             found,
-            "holdfast notify add ADDRESS",
+            "holdfast notify add ADDRESS --all",
         )]);
     }
     let each = targets.iter().map(|it| notices_to(view, it));
@@ -83,7 +83,8 @@ fn unheard(view: &dyn KvRead, targets: &[Target]) -> Result<Option<Finding>, KvE
         }
         why = "each mailbox for notices is in a domain of this cluster: while its server is down, they wait in the queue";
     }
-    let fix = "add a mailbox outside the cluster's domains, or a chat: holdfast notify add ADDRESS";
+    let fix =
+        "add a mailbox outside the cluster's domains, or a chat: holdfast notify add ADDRESS --all";
     Ok(Some(Notices.fault("", why, fix)))
 }
 

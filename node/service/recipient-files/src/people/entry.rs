@@ -1,8 +1,9 @@
 //! Reads tables, LDIF and JSON as entries.
 
+use holdfast_mail::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::field::{Field, Rank};
+use super::field::{Field, Rank, State};
 use crate::columns::{has_part, title};
 use crate::table::Titles;
 use crate::{Unusable, addresses, clean, json, ldif, powershell, records, texts};
@@ -100,6 +101,20 @@ impl Entry {
             _ => None,
         });
         states.max()
+    }
+
+    pub(super) fn expires_at(&self) -> Option<Timestamp> {
+        let times = self.0.iter().filter_map(|(field, text)| match field {
+            Field::State(State::Expires(format)) => format.time(text),
+            _ => None,
+        });
+        times.min()
+    }
+
+    pub(super) fn has_unreadable_expiry(&self) -> bool {
+        self.0.iter().any(|(field, text)| {
+            matches!(field, Field::State(State::Expires(_))) && super::expiry::is_unreadable(text)
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::expiry::ExpiryFormat;
 use crate::columns::{has_part, is_among, word};
 
 /// The flag ACCOUNTDISABLE in Active Directory's `userAccountControl`.
@@ -81,6 +82,8 @@ pub(super) enum State {
     Status,
     AccountControl,
     LockedTime,
+    /// The account counts as disabled from a time on.
+    Expires(ExpiryFormat),
 }
 
 impl Field {
@@ -88,6 +91,9 @@ impl Field {
     pub(super) fn from_title(title: &str) -> Option<Self> {
         // Google writes `First Name [Required]`.
         let title = title.strip_suffix("required").unwrap_or(title);
+        if let Some(format) = ExpiryFormat::from_title(title) {
+            return Some(Self::State(State::Expires(format)));
+        }
         Some(match title {
             "dn" | "distinguishedname" | "uid" => Self::Key,
             "memberof" | "groups" | "gruppen" => Self::Groups,
@@ -138,6 +144,7 @@ impl State {
                 Err(_) => value.contains("disable") || !value.contains("normalaccount"),
             },
             Self::LockedTime => value == LOCKED_PERMANENTLY,
+            Self::Expires(_) => false,
         }
     }
 }

@@ -8,12 +8,13 @@
 //! members may be on different pages of a source.
 
 mod entry;
+mod expiry;
 mod field;
 mod owners;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::Unusable;
@@ -32,7 +33,7 @@ pub struct People {
     pub aliases: BTreeMap<String, BTreeSet<String>>,
     /// The keys of `aliases` that are addresses of groups.
     pub groups: BTreeSet<String>,
-    /// The names with a member, a group or a private address that cannot be used.
+    /// The names with a member, a group, a private address or an expiry date that cannot be used.
     pub incomplete: BTreeSet<String>,
 }
 
@@ -44,9 +45,19 @@ pub struct Person {
     pub name: Option<String>,
     pub private: Option<String>,
     pub is_disabled: Option<bool>,
+    /// When the account expires, in milliseconds since 1970.
+    pub expires_ms: Option<u64>,
 }
 
 impl People {
+    pub fn disable_expired(&mut self, now: Timestamp) {
+        for person in self.persons.values_mut() {
+            if person.expires_ms.is_some_and(|at| at <= now.0) {
+                person.is_disabled = Some(true);
+            }
+        }
+    }
+
     /// # Errors
     /// The list is too long to be sent to a node.
     pub fn check_size(&self) -> Result<(), Unusable> {

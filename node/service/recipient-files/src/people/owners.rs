@@ -83,12 +83,12 @@ impl Customer<'_> {
         }
         for (name, entries) in by_mailbox {
             let person = self.person(&entries);
-            if person.private.is_none()
+            let has_unusable_private = person.private.is_none()
                 && entries
                     .iter()
                     .flat_map(|it| private_texts(it))
-                    .any(|it| it.contains('@'))
-            {
+                    .any(|it| it.contains('@'));
+            if has_unusable_private || entries.iter().any(|it| it.has_unreadable_expiry()) {
                 people.incomplete.insert(name.clone());
             }
             people.persons.insert(name.clone(), person);
@@ -112,6 +112,10 @@ impl Customer<'_> {
             name: entries.iter().find_map(|it| it.name()),
             private: private.pop_first().filter(|_| private.is_empty()),
             is_disabled: entries.iter().filter_map(|it| it.is_disabled()).max(),
+            expires_ms: entries
+                .iter()
+                .filter_map(|it| Some(it.expires_at()?.0))
+                .min(),
         }
     }
 

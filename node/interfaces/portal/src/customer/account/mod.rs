@@ -18,6 +18,7 @@ use holdfast_cluster::now;
 use holdfast_ledger::customers::account::{AccessToken, Account, AccountChange, Scopes};
 use holdfast_ledger::{Command, level, query};
 use holdfast_mail::Timestamp;
+use holdfast_operations::accounts::reset::effects::ResetEffects;
 use holdfast_operations::accounts::{
     Attempt, Enrolment, Interface, NewToken, PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN, code_fits,
 };
@@ -32,6 +33,9 @@ use crate::web::filters;
 /// The longest life of a token that a customer makes.
 const TOKEN_DAYS_MAX: u64 = 366;
 
+/// How long the page lists the effects of a reset. The holder may sign in days after an operator's reset.
+const RESET_SHOWN_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+
 #[derive(Template)]
 #[template(path = "customer/account/account.html")]
 struct Page {
@@ -40,6 +44,10 @@ struct Page {
     /// A company sign-in has opened the session.
     is_linked: bool,
     has_new_password: bool,
+    /// The new password was set with the old one.
+    is_change: bool,
+    /// The time and the effects of a recent reset.
+    reset: Option<(Timestamp, ResetEffects)>,
     /// It is shown after a new password, because a thief may have set it.
     recovery_address: Option<String>,
     signed_in_at: Option<Timestamp>,
@@ -71,6 +79,8 @@ impl Page {
         Self {
             frame: Frame::new(who, "", "account"),
             has_new_password: false,
+            is_change: false,
+            reset: None,
             recovery_address: account.reset_address.clone(),
             is_linked: who.session.link.is_some(),
             has_totp: account.second_factor.is_some(),
@@ -86,13 +96,29 @@ impl Page {
 }
 
 pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
     let mut page = Page::new(&who, &who.session.account);
-    page.has_new_password = parameters.done == "password" && !page.is_linked;
+    page.has_new_password =
+        matches!(parameters.done.as_str(), "password" | "reset") && !page.is_linked;
+    page.is_change = parameters.done == "password";
+    let account = &who.session.account;
+    let is_recent = |at: &Timestamp| portal.cluster.time().since(*at) < RESET_SHOWN_FOR;
+    if let Some(at) = account
+        .reset_at
+        .filter(is_recent)
+        .filter(|_| !page.is_linked)
+    {
+        page.reset = Some((
+            at,
+            ResetEffects::read(&portal.cluster, &account.name).await?,
+        ));
+    }
     page.notice = match parameters.done.as_str() {
         "password" => "Your password was changed. All other browsers were signed out.",
+        "reset" => "Your new password is set. All other browsers were signed out.",
         "codes-on" => "From now on, you need a code when you sign in.",
         "codes-off" => "You no longer need a code when you sign in.",
         "unlinked" => "Your account was unlinked. All other browsers were signed out.",

@@ -107,7 +107,7 @@ pub(crate) async fn submit(
     sign_in::begin_session(
         &portal,
         &changed.ok_or(Problem::NotSignedIn)?,
-        "/account?done=password",
+        "/account?done=reset",
     )
 }
 

@@ -10,7 +10,8 @@ use holdfast_ledger::customers::inbox::{
 };
 use holdfast_ledger::{Command, Refusal, query};
 use holdfast_mail::Domain;
-use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Whom, handout};
+use holdfast_operations::inbox_links::handout::UnlistedUsers;
+use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Requested, Whom, handout};
 use holdfast_operations::people::{Roster, typed_mailboxes};
 
 use super::list::{self, Page};
@@ -96,6 +97,12 @@ impl Action<'_> {
             "mail" => return self.mail(Whom::NotMailed).await,
             "ask-again" => return self.ask_before_mailing_again().await,
             "again" => return self.mail(Whom::NotInUse).await,
+            "mail-unconfirmed" => {
+                let version = fields.number("version")?;
+                return self.mail(Whom::Unconfirmed { version }).await;
+            }
+            "request" => return self.request(Requested::All).await,
+            "request-one" if is_name(&name) => return self.request(Requested::Only(name)).await,
             "mail-one" if is_name(&name) => return self.mail(Whom::Only(name)).await,
             "ask" => return self.ask(&TURN_OFF).await,
             "ask-end" => return self.ask(&END_LINKS).await,
@@ -163,15 +170,28 @@ impl Action<'_> {
         let found = cluster.read_long(move |view| {
             let roster = Roster::read(view, &domain)?;
             let names = roster.mailboxes_of(&typed);
-            Ok((roster.strangers(&names), names))
+            let unlisted = handout::unlisted_users(view, &domain, &names)?;
+            Ok((roster.strangers(&names), unlisted, names))
         });
-        let (strangers, names) = found.await?;
+        let (strangers, unlisted, names) = found.await?;
+        if !unlisted.is_empty() && self.fields.get("unlisted") != "yes" {
+            return self.ask_about_unlisted(&unlisted);
+        }
         if !strangers.is_empty() && self.fields.get("add") != "yes" {
             return self.ask_before_adding(&strangers);
         }
         let person = self.who.person();
         let (cluster, url) = (&self.portal.cluster, &self.portal.url());
-        let links = handout::make(cluster, url, &person, self.domain, &names, lifetime).await?;
+        let making = handout::make(
+            cluster,
+            url,
+            &person,
+            self.domain,
+            &names,
+            lifetime,
+            UnlistedUsers::Allow,
+        );
+        let links = making.await?;
         match handout {
             Handout::Sheet => {
                 let sign_in_url = inbox_links::sign_in_url(&self.portal.url());
@@ -198,6 +218,43 @@ impl Action<'_> {
             yes: "Add them, and create the links".to_owned(),
             back: "inboxes".to_owned(),
         })
+    }
+
+    fn ask_about_unlisted(&self, unlisted: &[String]) -> Result<Response, Problem> {
+        let named = some_of(unlisted, STRANGERS_NAMED_MAX);
+        render(&Question {
+            frame: self.frame(),
+            title: format!(
+                "Create links for {} who may have left?",
+                people(unlisted.len() as u64)
+            ),
+            sentences: vec![
+                format!("Not in your list of recipients: {named}.").into(),
+                "A link opens the mail that is kept for its address.".into(),
+            ],
+            messages: Vec::new(),
+            path: "inboxes",
+            fields: self.fields.again(&[("unlisted", "yes".to_owned())]),
+            yes: "Create the links".to_owned(),
+            back: "inboxes".to_owned(),
+        })
+    }
+
+    async fn request(&self, whom: Requested) -> Result<Response, Problem> {
+        let (cluster, url, person) = (&self.portal.cluster, &self.portal.url(), self.who.person());
+        let mailed = inbox_links::request_confirmations(cluster, url, &person, self.domain, whom);
+        let Some(Mailed { sent, left_out }) = mailed.await? else {
+            return Ok(redirect(self.domain, "?done=requesting"));
+        };
+        if left_out.is_empty() {
+            return Ok(redirect(self.domain, &format!("?done=request&n={sent}")));
+        }
+        let mut page = self.page().await?;
+        for (why, names) in &left_out {
+            let names = some_of(names, NAMED_MAX);
+            page.problem += &format!("No request was sent to {names}: {why}. ");
+        }
+        Ok((StatusCode::UNPROCESSABLE_ENTITY, render(&page)?).into_response())
     }
 
     /// If links are left out, the page says which and why, and proposes to hand them out.

@@ -152,6 +152,7 @@ async fn save(admin: &Admin, fields: &Fields, memory: &Reservation) -> Result<Re
     editor
         .save(memory.customer(), list, version, choices)
         .await?;
+    admin.request_confirmations().await;
     Ok(redirect(&admin.domain, "?done=people"))
 }
 

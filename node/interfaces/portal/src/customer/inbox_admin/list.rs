@@ -7,7 +7,7 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
-use holdfast_ledger::customers::inbox::{LinkState, Reading};
+use holdfast_ledger::customers::inbox::{AddressCounts, LinkState, Reading};
 use holdfast_ledger::customers::outage_mail::AutomaticLinks;
 use holdfast_ledger::{KvError, KvRead, level, query};
 use holdfast_mail::{Domain, Timestamp};
@@ -72,8 +72,7 @@ pub(super) struct Page {
     automatic: Option<AutomaticLinks>,
     /// Of the link that expires first.
     validity: Option<Validity>,
-    /// People whose private address is from an account that may no longer read. They get no link by mail.
-    unconfirmed: u64,
+    addresses: AddressCounts,
     /// People of the customer's other domains, each with the names here whose mail they read.
     outside_readers: Vec<(String, Vec<String>)>,
     has_more_readers: bool,
@@ -107,6 +106,14 @@ pub(super) fn result(done: &str, mailed: u64) -> String {
     let text = match done {
         "mail" if mailed == 0 => "No one is waiting for a link by mail.",
         "mail" => return format!("{} on the way.", count_is(mailed, "link")),
+        "request" if mailed == 0 => "No one is waiting for a request.",
+        "request" => {
+            return format!(
+                "{} on the way to the work mailboxes.",
+                count_is(mailed, "request")
+            );
+        }
+        "requesting" => "The requests are being sent to the work mailboxes.",
         "prolong" => "The links were extended.",
         "revoke" => {
             "The links of this inbox were revoked. It gets no new one by mail until you create one here."
@@ -147,6 +154,7 @@ impl Page {
             ..Self::default()
         };
         let (domain, now) = (domain.clone(), portal.cluster.time());
+        let addresses = portal.cluster.service().private_addresses;
         let page = portal.cluster.read_long(move |view| {
             let policy = query::policy(view, &domain)?;
             page.reading = policy.reading;
@@ -154,6 +162,7 @@ impl Page {
             page.keeps_readable = policy.keep_readable;
             if page.shows_people() {
                 page.table = Table::read(view, &domain, filter, now)?;
+                page.addresses = addresses.counts(view, &domain)?;
                 page.read_forms(view, &domain, now)?;
                 page.read_links(view, &domain, now)?;
                 page.outside_readers =
@@ -200,10 +209,6 @@ impl Page {
                 let validity = Validity::read(view, domain, key, now)?;
                 self.validity = self.validity.into_iter().chain(validity).min();
             }
-            let is_unconfirmed = inbox.private.is_some()
-                && !inbox.is_disabled
-                && query::address_account(view, domain, &inbox)?.is_none();
-            self.unconfirmed += u64::from(is_unconfirmed);
         }
         Ok(())
     }
@@ -229,8 +234,20 @@ impl Page {
         people(self.table.total())
     }
 
-    fn unconfirmed_people(&self) -> String {
-        people(self.unconfirmed)
+    fn waiting_people(&self) -> String {
+        people(self.addresses.waiting)
+    }
+
+    /// The private addresses that are confirmed, and all that do not wait. `None`: there is nothing to confirm.
+    fn confirmations(&self) -> Option<(u64, u64)> {
+        let AddressCounts {
+            confirmed,
+            inherited,
+            unconfirmed,
+            ..
+        } = self.addresses;
+        let all = confirmed + inherited + unconfirmed;
+        (all > 0 && self.level >= level::CONFIRMED_ADDRESSES).then_some((confirmed, all))
     }
 
     /// `380 links`, for the people who have none yet.
@@ -256,6 +273,10 @@ impl Page {
             Some("Your domain is suspended")
         } else if !self.has_private_address {
             Some("No person has a private address")
+        } else if self.addresses.unconfirmed > 0
+            && self.addresses.confirmed + self.addresses.inherited == 0
+        {
+            Some("No user has confirmed their private address")
         } else {
             (!choice.was_up).then_some("We have not reached your server yet")
         }
@@ -309,6 +330,7 @@ mod tests {
                 counts: Count::all(|state| match state {
                     LinkState::NotMailed => not_mailed,
                     LinkState::Mailed => 350 - not_mailed,
+                    LinkState::Unconfirmed | LinkState::Unlisted => 0,
                     _ => 10,
                 }),
                 rows: vec![Row::new(&domain, &inbox, LinkState::Bounced)],
@@ -344,7 +366,7 @@ mod tests {
     #[test]
     fn the_button_counts_only_the_links_that_it_would_mail() {
         let mut page = company(5);
-        page.unconfirmed = 2;
+        page.addresses.waiting = 2;
         let html = page.render().unwrap();
         assert!(html.contains(">Mail 5 links<") && html.contains("to 2 people"));
         assert!(!company(0).render().unwrap().contains("value=\"mail\""));

@@ -49,7 +49,11 @@ pub(super) enum Fill {
 }
 
 /// In these states, a person gets no link by mail.
-pub(super) const UNREACHED: [LinkState; 2] = [LinkState::NoPrivateAddress, LinkState::Bounced];
+pub(super) const UNREACHED: [LinkState; 3] = [
+    LinkState::NoPrivateAddress,
+    LinkState::Unconfirmed,
+    LinkState::Bounced,
+];
 
 pub(super) fn proposed(
     view: &dyn KvRead,

@@ -7,6 +7,7 @@
 //! | `person.rs`, `groups.rs` | the forms for one person, and for one group |
 //! | `import.rs`, `source.rs` | people from a file, and from the domain's source |
 //! | `waiting.rs` | the private addresses of an account that has left |
+//! | `unconfirmed.rs` | the private addresses that their users have not confirmed |
 //! | `sheet.rs` | the page and the file with links to hand out |
 //! | `validity.rs` | until when a link is said to be valid |
 //! | `mailboxes.rs` | which mailboxes a person means, and which are proposed |
@@ -23,6 +24,7 @@ mod person;
 mod sheet;
 mod source;
 mod table;
+mod unconfirmed;
 mod validity;
 mod waiting;
 
@@ -36,6 +38,8 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
+use holdfast_mail::readable::some_of;
+use holdfast_operations::inbox_links::{Requested, request_confirmations};
 use holdfast_operations::people::Editor;
 use holdfast_operations::{Error, Person};
 
@@ -65,6 +69,7 @@ pub(crate) fn routes() -> Routes<Arc<Portal>> {
         .route("/inboxes/source", post(source::change), consent)
         .route("/inboxes/waiting", get(waiting::show), INBOXES)
         .route("/inboxes/waiting", post(waiting::keep), INBOXES_FORM)
+        .route("/inboxes/unconfirmed", get(unconfirmed::show), INBOXES)
         .route("/inboxes/history", get(history::show), HISTORY)
 }
 
@@ -125,6 +130,17 @@ impl Admin {
         }
     }
 
+    /// Asks the users whose private addresses are new. The people are saved already, so a failure is only logged. The
+    /// page of unconfirmed addresses then shows that they were not asked.
+    async fn request_confirmations(&self) {
+        let (cluster, url) = (&self.portal.cluster, &self.portal.url());
+        let sending =
+            request_confirmations(cluster, url, &self.person, &self.domain, Requested::New);
+        if let Err(error) = sending.await {
+            tracing::warn!(domain = %self.domain, %error, "users were not asked to confirm their private addresses");
+        }
+    }
+
     /// For a read that passes over all people of the domain.
     async fn read<T: Send + 'static>(
         &self,
@@ -180,14 +196,5 @@ fn people(number: u64) -> String {
     match number {
         1 => "1 person".to_owned(),
         _ => format!("{} people", grouped(number)),
-    }
-}
-
-/// `anna, ben and 12 more`
-fn some_of(names: &[String], most: usize) -> String {
-    let (named, more) = names.split_at(names.len().min(most));
-    match more.len() {
-        0 => named.join(", "),
-        more => format!("{} and {} more", named.join(", "), grouped(more as u64)),
     }
 }

@@ -3,10 +3,11 @@
 use askama::Template;
 use axum::extract::Query;
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_ledger::customers::inbox::{Inbox, Key};
+use holdfast_ledger::customers::inbox::{AddressConsent, Inbox, Key};
 use holdfast_ledger::{KvError, KvRead, level, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_message::shown;
+use holdfast_operations::inbox_links::can_be_asked;
 use holdfast_operations::people::{PersonForm, Roster};
 
 use super::table::{Label, person_path};
@@ -36,6 +37,8 @@ struct Page {
     /// Empty: the person is new.
     version: String,
     stored: Option<Stored>,
+    /// What removing or disabling the person does to portal accounts.
+    accounts: Vec<String>,
     is_saved: bool,
     problem: String,
 }
@@ -48,6 +51,11 @@ struct Stored {
     bounce: Option<String>,
     links: Vec<ValidLink>,
     can_be_mailed: bool,
+    /// The mailbox is not on the list of recipients.
+    is_unlisted: bool,
+    /// `None`: there is no private address, or the feature level has no confirmations.
+    consent: Option<AddressConsent>,
+    can_be_asked: bool,
     /// The person's first sign-in at the domain's issuer.
     bound_since: Option<Timestamp>,
     /// The domain's source keeps this person up to date.
@@ -73,12 +81,16 @@ impl Stored {
                 links.push(ValidLink { key, validity });
             }
         }
+        let can_confirm = query::level(view)? >= level::CONFIRMED_ADDRESSES;
         Ok(Self {
             label: Label::from_state(query::link_state(view, domain, &inbox, now)?),
             bounce: inbox.bounce().map(shown),
             links,
             bound_since: query::issuer(view, domain)?.and_then(|it| inbox.bound_since(&it.id)),
             can_be_mailed: query::link_sender(view, domain, &inbox)?.is_some(),
+            is_unlisted: !query::takes_mail_for(view, domain, &inbox.name)?,
+            consent: inbox.consent().filter(|_| can_confirm),
+            can_be_asked: can_be_asked(view, domain, &inbox)?,
             is_fed: inbox.is_from_source && query::people_feeder(view, domain)?.is_some(),
             inbox,
         })
@@ -142,6 +154,13 @@ pub(super) async fn show(
     if page.stored.is_none() && !parameters.mailbox.is_empty() {
         return Err(Problem::NotFound);
     }
+    if page.stored.is_some() {
+        let editor = admin.editor_to_remove();
+        page.accounts = editor
+            .accounts_at_stake(&parameters.mailbox)
+            .await?
+            .sentences();
+    }
     page.is_saved = parameters.saved;
     render(&page)
 }
@@ -186,6 +205,7 @@ async fn save(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
     };
     match saved {
         Ok(mailbox) => {
+            admin.request_confirmations().await;
             let path = person_path(&admin.domain, &mailbox);
             Ok(Redirect::to(&format!("{path}&saved=true")).into_response())
         }

@@ -32,10 +32,12 @@ impl Label {
             LinkState::InUse => (0, "in-use", "In use"),
             LinkState::Mailed => (1, "mailed", "Mailed"),
             LinkState::NotMailed => (2, "not-mailed", "Not mailed"),
-            LinkState::Bounced => (3, "bounced", "Bounced"),
-            LinkState::NoPrivateAddress => (4, "no-address", "No private address"),
-            LinkState::Revoked => (5, "revoked", "Revoked"),
-            LinkState::Disabled => (6, "disabled", "Disabled"),
+            LinkState::Unconfirmed => (3, "unconfirmed", "Address not confirmed"),
+            LinkState::Bounced => (4, "bounced", "Bounced"),
+            LinkState::NoPrivateAddress => (5, "no-address", "No private address"),
+            LinkState::Unlisted => (6, "unlisted", "Not a recipient"),
+            LinkState::Revoked => (7, "revoked", "Revoked"),
+            LinkState::Disabled => (8, "disabled", "Disabled"),
         };
         Self { rank, id, text }
     }
@@ -73,7 +75,7 @@ pub(super) struct Count {
 }
 
 impl Count {
-    /// The states that an administrator causes are shown only if a person is in them.
+    /// The rare states are shown only if a person is in them.
     pub(super) fn all(number_in: impl Fn(LinkState) -> u64) -> Vec<Self> {
         let mut states = LinkState::ALL;
         states.sort_by_key(|state| Label::from_state(*state).rank);
@@ -81,7 +83,14 @@ impl Count {
         let mut offset = 0;
         for state in states {
             let number = number_in(state);
-            if number > 0 || !matches!(state, LinkState::Revoked | LinkState::Disabled) {
+            let is_rare = matches!(
+                state,
+                LinkState::Unconfirmed
+                    | LinkState::Unlisted
+                    | LinkState::Revoked
+                    | LinkState::Disabled
+            );
+            if number > 0 || !is_rare {
                 counts.push(Self {
                     state,
                     label: Label::from_state(state),
@@ -104,7 +113,7 @@ pub(super) struct Row {
     pub(super) addresses: String,
     pub(super) private: String,
     /// The private address is from an account that may no longer read.
-    pub(super) is_unconfirmed: bool,
+    pub(super) is_waiting: bool,
     pub(super) is_handed_out: bool,
     /// The person has signed in at the domain's issuer.
     pub(super) is_bound: bool,
@@ -119,7 +128,7 @@ impl Row {
             mailbox: inbox.name.clone(),
             path: person_path(domain, &inbox.name),
             name: shown(&inbox.display_name),
-            is_unconfirmed: private.is_some() && state == LinkState::NoPrivateAddress,
+            is_waiting: private.is_some() && state == LinkState::NoPrivateAddress,
             is_handed_out: false,
             is_bound: false,
             addresses: some_of(&aliases, ADDRESSES_SHOWN),

@@ -215,7 +215,6 @@ pub(crate) async fn list(
     } else {
         None
     };
-    let has_fates = portal.cluster.level() >= level::FATES;
     render(&Page {
         frame: Frame::new(&who, domain.as_str(), "mail"),
         tabs: tabs(&list, &tally),

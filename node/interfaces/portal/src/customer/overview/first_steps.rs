@@ -47,6 +47,8 @@ struct Progress {
     has_target: bool,
     /// Whether people would get into their inboxes. `None`: inboxes are not offered, or the customer has declined them.
     has_inboxes: Option<bool>,
+    /// The private addresses were never confirmed: the users of older ones were not asked, or no user has answered.
+    lacks_confirmations: bool,
     knows_recipients: bool,
     /// `None`: the account cannot have one.
     has_recovery_address: Option<bool>,
@@ -86,13 +88,22 @@ pub(crate) fn read(
     } else {
         None
     };
+    let addresses = portal
+        .cluster
+        .service()
+        .private_addresses
+        .counts(view, domain)?;
+    let lacks_confirmations =
+        addresses.inherited > 0 || wants_inboxes && people.is_none() && addresses.unconfirmed > 0;
     let progress = Progress {
+        lacks_confirmations,
         is_reached: (!is_fetched).then_some(is_up),
         is_in_outage: status.is_in_outage(),
         is_protected: was_protected && !state.has(|it| matches!(it, Kind::Unprotected { .. })),
         lacks_hosts: state.mx.is_partial(),
         has_target: targets.iter().any(|it| it.confirmed),
-        has_inboxes: wants_inboxes.then_some(people.is_some()),
+        has_inboxes: wants_inboxes
+            .then_some(people.is_some() || lacks_confirmations && addresses.waiting == 0),
         knows_recipients: policy.verify || status.has_list,
         has_recovery_address: recovery::is_prepared(portal, account)?,
         replies: portal
@@ -165,6 +176,14 @@ impl Progress {
             is_done,
             decline: Some("We do not need webmail"),
         });
+        let confirmations = self.lacks_confirmations.then_some(Step {
+            title: "Have your users confirm their private addresses",
+            why: "A mistyped address would send a sign-in link to a stranger. We mail the request to each work mailbox.",
+            path: "inboxes/unconfirmed",
+            is_needed: true,
+            is_done: false,
+            decline: None,
+        });
         let recovery = self.has_recovery_address.map(|is_done| Step {
             title: "Add a recovery address",
             why: "If you forget your password, we send a link there.",
@@ -198,6 +217,7 @@ impl Progress {
             .into_iter()
             .chain(protection)
             .chain(inboxes)
+            .chain(confirmations)
             .chain(recovery)
             .chain(others)
             .collect()
@@ -215,6 +235,7 @@ mod tests {
         lacks_hosts: false,
         has_target: false,
         has_inboxes: None,
+        lacks_confirmations: false,
         knows_recipients: false,
         has_recovery_address: None,
         replies: None,

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use super::access::{self, AccessEnd};
 use super::queries::row_of_session;
 use super::sign_in::{Guess, SignInAttempt, forget_wrong_passwords, sign_in, unlock};
 use super::{
     ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_BYTES_MAX, is_account_name, links,
-    reset,
 };
 use crate::customers::{issuer, order};
 use crate::{
@@ -82,11 +82,8 @@ pub(crate) fn change(
         }
         AccountChange::Remove => {
             tx.kv.delete(&tables::sent(name));
-            for token in &row.tokens {
-                forget_token(tx.kv, &token.id);
-            }
+            access::end(tx, name, &mut row, AccessEnd::Removed)?;
             tx.kv.delete(&key);
-            links::remove(tx.kv, &mut row.links, |_| true);
             issuer::apply::review(tx, &at_stake)?;
             return Ok(Reply::Done);
         }
@@ -96,12 +93,10 @@ pub(crate) fn change(
             }
             row.password.clone_from(hash);
             row.password_set_ms = now_ms;
-            row.epoch = tx.index;
-            row.reset = None;
             if level >= level::CODE_COUNTS {
                 forget_wrong_passwords(&mut row);
             }
-            links::remove(tx.kv, &mut row.links, |_| true);
+            access::end(tx, name, &mut row, AccessEnd::ResetByProvider)?;
         }
         AccountChange::SecondFactor(secret) => {
             let secret = secret.as_deref().unwrap_or_default();
@@ -231,7 +226,7 @@ pub(crate) fn change_own_password(
     let Some(row) = row_of_session(tx.kv, name, epoch)? else {
         return refuse(Refusal::SessionEnded);
     };
-    store_password(tx, name, row, password)?;
+    store_password(tx, name, row, password, AccessEnd::Changed)?;
     Ok(Reply::Done)
 }
 
@@ -239,23 +234,20 @@ pub(super) fn is_password(hash: &str) -> bool {
     (1..=TEXT_BYTES_MAX).contains(&hash.len())
 }
 
-/// Stores the row with a password that its holder has chosen. All sessions and all mailed secrets end.
+/// Stores the row with a password that its holder has chosen.
 pub(super) fn store_password(
     tx: &mut Tx<'_>,
     name: &str,
     mut row: proto::AccountRow,
     hash: &str,
+    cause: AccessEnd,
 ) -> Result<(), KvError> {
     if query::level(tx.kv)? >= level::CODE_COUNTS {
         forget_wrong_passwords(&mut row);
     }
-    // A person who knew the old password may have made a link.
-    links::remove(tx.kv, &mut row.links, |_| true);
     hash.clone_into(&mut row.password);
-    (row.password_set_ms, row.epoch) = (tx.now.0, tx.index);
-    if let Some(state) = &mut row.reset {
-        reset::apply::end_secrets(state);
-    }
+    row.password_set_ms = tx.now.0;
+    access::end(tx, name, &mut row, cause)?;
     row::put(tx.kv, &tables::account(name), &row);
     Ok(())
 }
@@ -429,12 +421,6 @@ pub(crate) fn rename_domain(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Re
         }
     }
     Ok(())
-}
-
-fn forget_token(kv: &mut dyn Kv, id: &[u8]) {
-    if let Ok(id) = id.try_into() {
-        kv.delete(&tables::token_id(id));
-    }
 }
 
 type Names = Vec<String>;

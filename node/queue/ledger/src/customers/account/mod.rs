@@ -3,6 +3,7 @@
 //! The node that gets a password checks it, with a hash that is slow on purpose. The result enters the Raft log. So a
 //! wrong password counts on every node, and a code of the second factor is valid only once in the whole cluster.
 
+mod access;
 pub(crate) mod apply;
 pub(crate) mod links;
 pub(crate) mod queries;
@@ -121,6 +122,10 @@ pub struct Account {
     /// The confirmed address that gets a link when the password is forgotten.
     pub reset_address: Option<String>,
     pub unconfirmed_reset_address: Option<String>,
+    /// When the account last got a password without the old one. The links that it had made until then have ended.
+    pub reset_at: Option<Timestamp>,
+    /// The label and the scopes of each token that has ended at that time.
+    pub ended_tokens: Vec<(String, Scopes)>,
 }
 
 /// A network from which a client tried to sign in.
@@ -172,7 +177,7 @@ pub enum AccountChange {
         domains: Vec<Domain>,
     },
     Remove,
-    /// Ends all sessions. Also removes the address for resets and the links to issuers: an attacker may have set them.
+    /// A reset by the provider. `access.rs` says what it ends.
     Password(String),
     /// Ends all sessions.
     SecondFactor(Option<Vec<u8>>),
@@ -216,6 +221,8 @@ impl Account {
         let time = |ms| (ms > 0).then_some(Timestamp(ms));
         let code_lock = |wrong: Option<proto::Failures>| time(wrong?.locked_until_ms);
         let reset = row.reset.unwrap_or_default();
+        let last_reset = row.last_reset.unwrap_or_default();
+        let ended_tokens = last_reset.tokens.into_iter();
         let links = row.links.into_iter().map(Link::from_row);
         Ok(Self {
             name: name.to_owned(),
@@ -257,6 +264,9 @@ impl Account {
             links: links.collect::<Result<_, _>>().map_err(unreadable)?,
             reset_address: reset.address,
             unconfirmed_reset_address: reset.unconfirmed_address,
+            reset_at: time(last_reset.at_ms),
+            ended_tokens: (ended_tokens.map(|it| (it.label, Scopes::from_bits(it.scopes))))
+                .collect(),
         })
     }
 

@@ -15,6 +15,9 @@ use crate::{KvError, KvRead, Refusal, query, row, tables};
 /// Links that are mailed for a domain's accounts in a day. Links that users request have a separate limit of this size.
 pub const LINKS_PER_DAY: u32 = 5_000;
 
+/// Requests to confirm a private address in a day: two for each person of the largest domain.
+const ADDRESS_REQUESTS_PER_DAY: u32 = 20_000;
+
 /// Mails of one purpose that a domain has sent to one mailbox in a day.
 pub const MAILS_PER_ADDRESS: u32 = 5;
 
@@ -26,6 +29,8 @@ pub enum Purpose {
     RequestedLink,
     /// A mailbox is asked whether it wants notices.
     Confirmation,
+    /// A user is asked, at the work mailbox, to confirm the private address.
+    AddressRequest,
 }
 
 /// A digest that is equal for all spellings of an address. The counts store no address, because they outlive its
@@ -72,6 +77,7 @@ impl Mailing {
         let today = now.0 / DAY_MS;
         if row.link_day != today {
             (row.link_day, row.links_mailed, row.links_requested) = (today, 0, 0);
+            row.address_requests = 0;
         }
         Ok(Self {
             domain: domain.clone(),
@@ -99,7 +105,7 @@ impl Mailing {
         let mails = match self.purpose {
             Purpose::Link => &mut row.links,
             Purpose::RequestedLink => &mut row.requested_links,
-            Purpose::Confirmation => &mut row.confirmations,
+            Purpose::Confirmation | Purpose::AddressRequest => &mut row.confirmations,
         };
         if *mails >= MAILS_PER_ADDRESS {
             return Ok(Err(Refusal::TooMuchForAddress));
@@ -114,16 +120,26 @@ impl Mailing {
 
     /// Counts mails against the bound of the whole domain only.
     pub(crate) fn add_to_domain(&mut self, mails: u32) -> Result<(), Refusal> {
-        let links = match self.purpose {
-            Purpose::Link => &mut self.of_domain.links_mailed,
-            Purpose::RequestedLink => &mut self.of_domain.links_requested,
+        let row = &mut self.of_domain;
+        let (sent, most, refusal) = match self.purpose {
+            Purpose::Link => (&mut row.links_mailed, LINKS_PER_DAY, Refusal::TooManyLinks),
+            Purpose::RequestedLink => (
+                &mut row.links_requested,
+                LINKS_PER_DAY,
+                Refusal::TooManyLinks,
+            ),
+            Purpose::AddressRequest => (
+                &mut row.address_requests,
+                ADDRESS_REQUESTS_PER_DAY,
+                Refusal::TooManyAddressRequests,
+            ),
             // These count with the tests of notices (`customers/notice/target.rs`).
             Purpose::Confirmation => return Ok(()),
         };
-        if *links + mails > LINKS_PER_DAY {
-            return Err(Refusal::TooManyLinks);
+        if *sent + mails > most {
+            return Err(refusal);
         }
-        *links += mails;
+        *sent += mails;
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
 //! Mail can outlive the customer who has sent it. A notification names its recipients and its subject, so the next
-//! owner of the sender's domain must get none.
+//! owner of the sender's domain must get none. Nor must the next person at the address of a user who has left.
 //!
 //! Nothing proves that a name which is added again has the same owner. A name's first owner does get notifications
 //! about older mail.
@@ -7,15 +7,27 @@
 use holdfast_mail::{Address, Envelope, ReversePath};
 use holdfast_proto::ledger as proto;
 
+use crate::customers::inbox::leavers;
 use crate::mail::domain::host;
 use crate::{KvError, KvRead, level, query, row, tables};
 
-/// Whether a notification about this message would reach a later owner of its sender's domain.
+/// Whether a notification about this message would reach a later owner of its sender's domain or address.
 pub fn is_from_former_owner(kv: &dyn KvRead, message: &Envelope) -> Result<bool, KvError> {
     match &message.reverse_path {
-        ReversePath::Mailbox(sender) => has_new_owner(kv, sender, message),
+        ReversePath::Mailbox(sender) => {
+            Ok(has_new_owner(kv, sender, message)? || has_left(kv, sender, message)?)
+        }
         ReversePath::Null => Ok(false),
     }
+}
+
+/// Whether a user has sent the message through the cluster, and has left the company since.
+fn has_left(kv: &dyn KvRead, sender: &Address, message: &Envelope) -> Result<bool, KvError> {
+    let Some(domain) = sender.domain().filter(|_| message.account.is_some()) else {
+        return Ok(false);
+    };
+    Ok(query::level(kv)? >= level::ENDED_ACCESS
+        && leavers::has_left_since(kv, domain, sender.local(), message.received_at)?)
 }
 
 /// Whether a queued notification, written while its recipient's domain had no owner, would reach a later owner.

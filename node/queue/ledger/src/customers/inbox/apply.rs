@@ -126,6 +126,7 @@ pub(crate) fn set_private_addresses(
             address: address.clone(),
             account: account.to_owned(),
             since_ms: tx.now.0,
+            confirmation: None,
         });
         change(tx.kv, domain, name, |row| {
             row.is_from_source = false;

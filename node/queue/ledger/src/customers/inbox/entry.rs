@@ -98,7 +98,14 @@ pub(super) fn write(
     // Another change must not revive an address whose account has lost its right.
     let is_kept = |old: &PrivateAddress| old.address == entry.private && !entry.confirms_private;
     if !row.private.as_ref().is_some_and(is_kept) {
+        let same = row.private.as_ref();
+        let same = same.filter(|old| old.address.eq_ignore_ascii_case(&entry.private));
+        let confirmation = match same {
+            Some(old) => old.confirmation.clone(),
+            None => upload.needs_confirmations.then(Default::default),
+        };
         let private = (!entry.private.is_empty()).then(|| PrivateAddress {
+            confirmation,
             address: entry.private,
             account: upload.account.clone(),
             since_ms: upload.at_ms,

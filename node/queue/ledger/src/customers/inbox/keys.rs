@@ -7,8 +7,8 @@ use holdfast_proto::ledger::change_for_all::{Prolong, What};
 use super::apply::{access_refusal, are_names};
 use super::rows::{self, change};
 use super::{
-    AWAY_LINGERS, KEY_TIME_MAX, KEY_TIME_USUAL, KEYS_MAX, Key, REQUEST_TIME, USUAL_END, addresses,
-    private_addresses, settle,
+    AWAY_LINGERS, AddressConsent, KEY_TIME_MAX, KEY_TIME_USUAL, KEYS_MAX, Key, REQUEST_TIME,
+    USUAL_END, addresses, private_addresses, settle,
 };
 use crate::customers::allowance;
 use crate::customers::allowance::mailing::Purpose;
@@ -141,6 +141,7 @@ fn add(
 ) -> Result<Reply, KvError> {
     let is_requested = occasion == Occasion::Requested;
     let is_lasting = query::level(tx.kv)? >= level::LASTING_PREPARATION;
+    let limits_guesses = query::level(tx.kv)? >= level::CONFIRMED_ADDRESSES;
     let is_unseen = matches!(occasion, Occasion::Automatic | Occasion::Requested);
     // Inboxes may have been turned on in the middle of the outage.
     track_downtime(tx.kv, tx.now, new.domain)?;
@@ -154,12 +155,14 @@ fn add(
     let mut messages = messages.iter();
     let mut other_domains = Vec::new();
     for (name, hash) in new.names.iter().zip(new.hashes) {
-        let mut address_by = None;
+        let (mut address_by, mut guesses) = (None, None);
         if is_lasting
             && occasion != Occasion::HandedOut
             && let Some(inbox) = query::inbox(tx.kv, new.domain, name)?
         {
             address_by = private_addresses::entered_by(tx.kv, new.domain, &inbox)?;
+            let is_confirmed = inbox.consent() == Some(AddressConsent::Confirmed);
+            guesses = (limits_guesses && !is_confirmed).then_some(0);
         }
         change(tx.kv, new.domain, name, |row| {
             row.is_revoked = false;
@@ -187,6 +190,7 @@ fn add(
                 is_requested,
                 address_by: address_by.unwrap_or_default(),
                 outlives_account: is_lasting && is_unseen,
+                guesses,
                 ..proto::InboxKey::default()
             });
             if let Some(message) = messages.next() {

@@ -8,9 +8,10 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{Inbox, is_name, rows};
+use crate::customers::submission::sent_list;
 use crate::mail::queue::queries::entry;
 use crate::mail::recipients::queries::listed_name;
-use crate::{Kv, KvError, KvRead, query, row, tables};
+use crate::{Kv, KvError, KvRead, level, query, row, tables};
 
 /// The remembered addresses of one domain: more than all its people can have at one time.
 const ADDRESSES_MAX: u64 = 100_000;
@@ -27,6 +28,7 @@ pub fn address_held_since(
     inbox: &Inbox,
     local: &str,
 ) -> Result<Timestamp, KvError> {
+    let of_inbox = inbox.mail_since.unwrap_or_default();
     let whole = listed_name(local);
     let shorter = whole.rmatch_indices('+').map(|(at, _)| &whole[..at]);
     for name in [whole.as_str()]
@@ -38,13 +40,29 @@ pub fn address_held_since(
             break;
         }
         if let Some(leaver) = row::get(kv, &tables::leaver(domain, name))? {
-            return Ok(held_since(&leaver, inbox));
+            return Ok(held_since(&leaver, inbox).max(of_inbox));
         }
         if inbox.names().any(|it| it == name) {
             break;
         }
     }
-    Ok(Timestamp::default())
+    Ok(of_inbox)
+}
+
+/// Whether the person who had this mailbox or alias at that time has left since, and is not back.
+pub(crate) fn has_left_since(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    local: &str,
+    at: Timestamp,
+) -> Result<bool, KvError> {
+    let leaver: Option<proto::LeaverRow> =
+        row::get(kv, &tables::leaver(domain, &listed_name(local)))?;
+    let Some(leaver) = leaver.filter(|it| at.0 <= it.left_ms) else {
+        return Ok(false);
+    };
+    let holder = query::inbox_by_address(kv, domain, local)?;
+    Ok(holder.is_none_or(|(_, holder)| at <= held_since(&leaver, &holder)))
 }
 
 fn held_since(leaver: &proto::LeaverRow, holder: &Inbox) -> Timestamp {
@@ -138,7 +156,7 @@ pub(crate) fn sweep(kv: &mut dyn Kv) -> Result<bool, KvError> {
     Ok(deleted > 0 && rows.len() == SWEEP_ROWS_MAX)
 }
 
-/// When the oldest open or finished message of the domain came.
+/// When the oldest open, finished or sent message of the domain came.
 fn oldest_mail(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Timestamp>, KvError> {
     let mut open = query::queued(kv, domain, None, 1)?;
     for table in [tables::REFUSED, tables::ON_HOLD, tables::DELETED] {
@@ -153,10 +171,13 @@ fn oldest_mail(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Timestamp>, Kv
     let finished = query::finished(kv, domain, None, 1)?
         .pop()
         .map(|it| it.message);
+    let has_sent_mail = query::level(kv)? >= level::ENDED_ACCESS;
+    let sent = sent_list::oldest(kv, domain)?.filter(|_| has_sent_mail);
     Ok(open
         .iter()
         .map(|it| it.message)
         .chain(finished)
+        .chain(sent)
         .map(|id| id.at())
         .min())
 }

@@ -21,17 +21,23 @@ pub enum LinkState {
     Bounced,
     /// A mail with a valid link is queued or delivered.
     Mailed,
+    /// The mailbox is not on the list of recipients, so the person may have left.
+    Unlisted,
+    /// The user has not confirmed the private address (`confirmation.rs`).
+    Unconfirmed,
     NotMailed,
 }
 
 impl LinkState {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Disabled,
         Self::InUse,
         Self::Revoked,
         Self::NoPrivateAddress,
         Self::Bounced,
         Self::Mailed,
+        Self::Unlisted,
+        Self::Unconfirmed,
         Self::NotMailed,
     ];
 }
@@ -97,7 +103,7 @@ pub fn link_state(
     } else if is_mailed()? {
         LinkState::Mailed
     } else {
-        LinkState::NotMailed
+        query::link_reservation(kv, domain, inbox)?.unwrap_or(LinkState::NotMailed)
     })
 }
 

@@ -6,7 +6,9 @@
 mod addresses;
 pub(crate) mod apply;
 pub(crate) mod binding;
+pub(crate) mod confirmation;
 mod entry;
+pub(crate) mod guesses;
 pub(crate) mod keys;
 pub(crate) mod leavers;
 pub(crate) mod link_state;
@@ -25,11 +27,14 @@ use std::time::Duration;
 use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use crate::customers::account::Account;
 use crate::customers::issuer::IssuerId;
 use crate::wire::exactly;
 use crate::{Seq, Undecodable, query};
 
+pub use confirmation::AddressConsent;
 pub use entry::{DISPLAY_NAME_BYTES_MAX, Entry, is_sound, parts};
+pub use guesses::GUESSES_MAX;
 pub use link_state::{LinkState, PeopleCounts, PeoplePage};
 pub use private_addresses::{AddressCounts, AddressOrigins};
 
@@ -163,6 +168,8 @@ pub struct Key {
     address_by: String,
     /// The link was mailed automatically or on request, so `account` has not seen it.
     outlives_account: bool,
+    /// How often a work address was tried with the link. `None`: there is no limit (`guesses.rs`).
+    pub guesses: Option<u32>,
 }
 
 impl Inbox {
@@ -289,12 +296,20 @@ impl Key {
             is_delivered: row.is_delivered,
             address_by: row.address_by.clone(),
             outlives_account: row.outlives_account,
+            guesses: row.guesses,
             issuer: match &row.issuer[..] {
                 [] => None,
                 id => Some(exactly("issuer", id)?),
             },
             used_at: (row.used_at_ms > 0).then_some(Timestamp(row.used_at_ms)),
         })
+    }
+
+    /// Whether `account` has made the link itself before its last password reset. A thief may have it then.
+    pub fn is_ended_by_reset_of(&self, account: &Account) -> bool {
+        let is_own =
+            self.account == account.name && self.issuer.is_none() && !self.outlives_account;
+        is_own && Some(self.made_at) <= account.reset_at
     }
 
     pub(crate) fn ends_at(&self, away: Option<proto::Away>) -> Timestamp {

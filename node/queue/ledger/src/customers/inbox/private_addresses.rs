@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use holdfast_mail::{Domain, Timestamp};
 
-use super::Inbox;
 use super::readers::{self, domain_account};
+use super::{AddressConsent, Inbox};
 use crate::customers::account::Account;
-use crate::{KvError, KvRead, query};
+use crate::{KvError, KvRead, level, query};
 
 /// How an address came into the list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,23 +70,29 @@ pub(super) fn entered_by(
 
 /// Who has given the private addresses of a domain, and when. Disabled people are left out.
 ///
-/// Reading this takes a pass over all people. It stays true for as long as `query::people_version` is the same.
+/// Reading this takes a pass over all people. It stays true for as long as `query::addresses_version` is the same.
 #[derive(Debug, Default)]
-pub struct AddressOrigins(BTreeMap<Giver, Vec<Timestamp>>);
+pub struct AddressOrigins(BTreeMap<(Giver, AddressConsent), Vec<Timestamp>>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AddressCounts {
-    pub usable: u64,
+    pub confirmed: u64,
+    /// See [`AddressConsent::Inherited`].
+    pub inherited: u64,
+    pub unconfirmed: u64,
+    /// These are in none of the other counts.
     pub waiting: u64,
 }
 
 impl AddressOrigins {
     pub fn read(kv: &dyn KvRead, domain: &Domain) -> Result<Self, KvError> {
-        let mut origins = BTreeMap::<Giver, Vec<Timestamp>>::new();
+        let mut origins = BTreeMap::<_, Vec<Timestamp>>::new();
         for inbox in query::each_inbox(kv, domain) {
             let inbox = inbox?;
-            if let Some((giver, since)) = Giver::from_inbox(&inbox).filter(|_| !inbox.is_disabled) {
-                origins.entry(giver).or_default().push(since);
+            if let Some((giver, since)) = Giver::from_inbox(&inbox).filter(|_| !inbox.is_disabled)
+                && let Some(consent) = inbox.consent()
+            {
+                origins.entry((giver, consent)).or_default().push(since);
             }
         }
         origins.values_mut().for_each(|times| times.sort_unstable());
@@ -96,12 +102,17 @@ impl AddressOrigins {
     /// Reads a few rows for each account that has given addresses.
     pub fn counts(&self, kv: &dyn KvRead, domain: &Domain) -> Result<AddressCounts, KvError> {
         let mut counts = AddressCounts::default();
-        for (giver, times) in &self.0 {
+        let can_confirm = query::level(kv)? >= level::CONFIRMED_ADDRESSES;
+        for ((giver, consent), times) in &self.0 {
             let accounts = giver.accounts(kv, domain)?;
             let earliest = accounts.iter().map(|it| it.reader_since(domain)).min();
             let waiting = times.partition_point(|at| earliest.is_none_or(|from| *at < from));
             counts.waiting += waiting as u64;
-            counts.usable += (times.len() - waiting) as u64;
+            *match consent {
+                AddressConsent::Inherited if can_confirm => &mut counts.inherited,
+                AddressConsent::Inherited | AddressConsent::Confirmed => &mut counts.confirmed,
+                AddressConsent::NotAsked | AddressConsent::Asked => &mut counts.unconfirmed,
+            } += (times.len() - waiting) as u64;
         }
         Ok(counts)
     }

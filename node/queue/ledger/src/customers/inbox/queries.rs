@@ -3,14 +3,15 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Inbox, KEYS_MAX, Key, Marks, UNUSED_REQUESTS_MAX, rows, settle};
+use super::{Inbox, KEYS_MAX, Key, LinkState, Marks, UNUSED_REQUESTS_MAX, rows, settle};
 use crate::customers::account::Account;
-use crate::{KvError, KvRead, query, row, tables};
+use crate::{KvError, KvRead, level, query, row, tables};
 
 pub use super::addresses::{
     has_named_recipients, has_other_readers, inbox_by_address, is_in_inbox, outside_readers,
 };
 pub use super::binding::bound_person;
+pub use super::guesses::{GuessedKey, guessed_key};
 pub use super::link_state::{link_state, people_counts, people_page};
 pub use super::private_addresses::address_account;
 pub(crate) use super::readers::{acting_account, chooser_or_domain, reader_since};
@@ -60,6 +61,11 @@ pub fn people_version(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> 
     Ok(rows::people(kv, domain)?.version)
 }
 
+/// Changes with what [`AddressOrigins`](super::AddressOrigins) has.
+pub fn addresses_version(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
+    rows::people(kv, domain).map(|people| people.version + people.confirmations)
+}
+
 /// The inboxes and the aliases that count against the domain's limits.
 pub fn people_size(kv: &dyn KvRead, domain: &Domain) -> Result<(u64, u64), KvError> {
     rows::counts(kv, domain).map(|counts| (counts.inboxes, counts.aliases))
@@ -99,6 +105,7 @@ pub fn key_maker(
         }
     } else {
         reader_since(kv, domain, &key.account, key.made_at)?
+            .filter(|account| !key.is_ended_by_reset_of(account))
     };
     Ok(match &key.issuer {
         None => maker,
@@ -131,7 +138,7 @@ pub fn is_away(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
     Ok(is_down || query::policy(kv, domain)?.pause().is_some())
 }
 
-/// The account in whose name a key can be mailed to the inbox's private address.
+/// The account in whose name a key can be mailed to the inbox's private address, if an administrator insists.
 pub fn link_sender(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -141,6 +148,26 @@ pub fn link_sender(
         return Ok(None);
     }
     address_account(kv, domain, inbox)
+}
+
+/// Why a link is mailed to the person only if an administrator insists: [`LinkState::Unlisted`] or
+/// [`LinkState::Unconfirmed`].
+pub fn link_reservation(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+) -> Result<Option<LinkState>, KvError> {
+    Ok(
+        if !query::takes_mail_for(kv, domain, &inbox.name)?
+            && query::level(kv)? >= level::ENDED_ACCESS
+        {
+            Some(LinkState::Unlisted)
+        } else if inbox.consent().is_some_and(|it| !it.gets_links()) {
+            Some(LinkState::Unconfirmed)
+        } else {
+            None
+        },
+    )
 }
 
 /// Like [`link_sender`], for a link that a user requests at the inbox sign-in. That works only during an outage or a
@@ -160,6 +187,7 @@ pub fn link_sender_on_request(
     if unused.count() >= UNUSED_REQUESTS_MAX
         || requested.count() >= KEYS_MAX
         || !is_away(kv, domain)?
+        || link_reservation(kv, domain, inbox)?.is_some()
     {
         return Ok(None);
     }

@@ -7,12 +7,14 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 use prost::Message as _;
 
-use super::{Entry, Inbox, rows};
+use super::{Entry, Inbox, guesses, rows};
 use crate::{KvError, KvRead, query, tables};
 
 /// Adds the former row to an entry that renames a person.
 pub(super) fn stage(kv: &dyn KvRead, domain: &Domain, entry: &mut Entry) -> Result<(), KvError> {
     let mut row = rows::get(kv, domain, &entry.renamed_from)?.unwrap_or_default();
+    // The index that counts the guesses with these keys leads to the former mailbox.
+    row.keys.retain(|key| !guesses::has_limit(key));
     for key in row.keys.iter_mut().filter(|key| key.made_for.is_empty()) {
         key.made_for.clone_from(&entry.renamed_from);
     }

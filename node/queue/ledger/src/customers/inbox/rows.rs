@@ -13,7 +13,7 @@ use holdfast_proto::ledger as proto;
 use holdfast_proto::ledger::allowance_row::Inboxes;
 use holdfast_proto::ledger::change_for_all::What;
 
-use super::{Entry, Inbox, entry, keys, leavers, rename};
+use super::{Entry, Inbox, entry, guesses, keys, leavers, rename};
 use crate::customers::allowance::{self, Allowance};
 use crate::row::unreadable;
 use crate::{Kv, KvError, KvRead, level, query, row, tables};
@@ -267,15 +267,14 @@ fn write(
     stored: &Stored,
     new: Option<proto::InboxRow>,
 ) {
-    let [old_mail, new_mail] = [&stored.row, &new].map(|row| row.as_ref().and_then(link_mail_key));
-    if old_mail != new_mail {
-        if let Some(key) = old_mail {
-            kv.delete(&key);
-        }
-        if let Some(key) = new_mail {
-            let (domain, name) = (domain.to_string(), name.to_owned());
-            row::put(kv, &key, &proto::LinkMailRow { domain, name });
-        }
+    let [old_mails, new_mails] =
+        [&stored.row, &new].map(|row| BTreeSet::from_iter(row.iter().flat_map(link_mail_keys)));
+    for key in old_mails.difference(&new_mails) {
+        kv.delete(key);
+    }
+    for key in new_mails.difference(&old_mails) {
+        let (domain, name) = (domain.to_string(), name.to_owned());
+        row::put(kv, key, &proto::LinkMailRow { domain, name });
     }
     let [old_index, new_index] = [&stored.row, &new]
         .map(|row| BTreeSet::from_iter(row.iter().flat_map(|it| index_keys(domain, name, it))));
@@ -307,15 +306,20 @@ fn index_keys(domain: &Domain, name: &str, row: &proto::InboxRow) -> Vec<Vec<u8>
     keys
 }
 
-/// The key under which the end of a link's mail finds its person.
-fn link_mail_key(row: &proto::InboxRow) -> Option<Vec<u8>> {
-    let message = &row.link_mail.as_ref()?.message;
-    (!message.is_empty()).then(|| tables::link_mail(message))
+/// The keys that lead to this row from the id of a link's mail, and from the hash of a link that limits guesses.
+fn link_mail_keys(row: &proto::InboxRow) -> Vec<Vec<u8>> {
+    let message = row.link_mail.iter().map(|mail| &mail.message);
+    let hashes = row.keys.iter().filter(|key| guesses::has_limit(key));
+    let ids = message.chain(hashes.map(|key| &key.hash));
+    Vec::from_iter(
+        ids.filter(|id| !id.is_empty())
+            .map(|id| tables::link_mail(id)),
+    )
 }
 
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     for (key, value) in kv.scan(&tables::inbox(domain, ""), &[], usize::MAX)? {
-        if let Some(mail) = link_mail_key(&row::decode(&key, &value)?) {
+        for mail in link_mail_keys(&row::decode(&key, &value)?) {
             kv.delete(&mail);
         }
         kv.delete(&key);

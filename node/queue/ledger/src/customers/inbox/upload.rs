@@ -14,7 +14,7 @@ use super::{ALL_ALIASES_MAX, Entry, INBOXES_MAX, addresses, entry, rename, rows,
 use crate::customers::allowance;
 use crate::mail::recipients::import::{self, Staged};
 use crate::wire::field::Field;
-use crate::{KvError, KvRead, Refusal, Reply, Tx, query, refuse, row, tables};
+use crate::{KvError, KvRead, Refusal, Reply, Tx, level, query, refuse, row, tables};
 
 /// Other domains in which the people of one upload have aliases. Its import writes a row for each.
 const OTHER_DOMAINS_MAX: usize = 200;
@@ -164,6 +164,7 @@ pub(crate) fn import(tx: &mut Tx<'_>, domain: &Domain, new: &Import<'_>) -> Resu
         number: people.last_number,
         account: new.account.to_owned(),
         at_ms: tx.now.0,
+        needs_confirmations: query::level(tx.kv)? >= level::CONFIRMED_ADDRESSES,
         ..upload
     });
     settle::store(tx.kv, domain, &people);

@@ -175,7 +175,9 @@ impl Step {
         if self.tells_return {
             return Ok(got_link);
         }
-        Ok(!got_link && query::link_state(kv, domain, inbox, now)? != LinkState::InUse)
+        Ok(!got_link
+            && query::link_reservation(kv, domain, inbox)?.is_none()
+            && query::link_state(kv, domain, inbox, now)? != LinkState::InUse)
     }
 }
 

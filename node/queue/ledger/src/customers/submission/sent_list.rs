@@ -258,6 +258,16 @@ pub(crate) fn remove(
     Ok(())
 }
 
+/// The oldest message on the domain's list.
+pub(crate) fn oldest(kv: &dyn KvRead, domain: &Domain) -> Result<Option<MessageId>, KvError> {
+    let prefix = tables::of_domain(tables::SENT_LISTS, domain);
+    let from = tables::in_sent_list(domain, Seq(list_of(kv, domain)?.first_seq));
+    let Some((key, _)) = kv.scan(&prefix, &from, 1)?.pop() else {
+        return Ok(None);
+    };
+    Ok(sent_mail(kv, domain, tables::seq_of(&key)?)?.map(|mail| mail.message))
+}
+
 fn list_of(kv: &dyn KvRead, domain: &Domain) -> Result<proto::SentListRow, KvError> {
     Ok(row::get(kv, &tables::of_domain(tables::SENT_LISTS, domain))?.unwrap_or_default())
 }

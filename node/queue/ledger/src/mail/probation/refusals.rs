@@ -63,6 +63,7 @@ pub(crate) struct RefusalJudge<M> {
     health: PrimaryHealth,
     memory: M,
     is_external: bool,
+    feature_level: u32,
 }
 
 impl<M: AnswerMemory> RefusalJudge<M> {
@@ -89,6 +90,7 @@ impl<M: AnswerMemory> RefusalJudge<M> {
         }
         let is_external = query::is_external(kv, books.domain)?;
         Ok(Self {
+            feature_level: query::level(kv)?,
             at: Moment {
                 now: books.now,
                 returned_at: if is_recorded_down {
@@ -218,6 +220,7 @@ impl<M: AnswerMemory> RefusalJudge<M> {
     ) -> RefusalCase {
         RefusalCase {
             probation: self.probation,
+            feature_level: self.feature_level,
             received_at: rows.envelope.received_at,
             // Level 8 has stored no time during a round.
             first_refused_at: query::time(before.first_refused_ms).unwrap_or(self.at.now),

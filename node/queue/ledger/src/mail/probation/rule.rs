@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use holdfast_mail::{Timestamp, mutant};
 
-use crate::Probation;
 use crate::mail::domain::policy::PROBATION_DEFAULT;
+use crate::{Probation, level};
 
 /// Refused mail is kept for so many probations: 70 minutes by default.
 const PROBATIONS: u32 = 7;
@@ -27,9 +27,9 @@ const DISTRUSTED_WAIT_MAX: Duration = Duration::from_secs(4 * 3600);
 const WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// How long refused mail is kept with this probation: from its first refusal, and from the end of its outage.
-pub fn kept_for(probation: Duration) -> (Duration, Duration) {
-    // A customer who shortens the probation wants early bounces.
-    let after_outage = if probation < PROBATION_DEFAULT {
+pub fn kept_for(probation: Duration, feature_level: u32) -> (Duration, Duration) {
+    let is_short = probation < PROBATION_DEFAULT && feature_level < level::SHORT_PROBATIONS;
+    let after_outage = if probation.is_zero() || is_short {
         Duration::ZERO
     } else {
         RESTORE_TIME
@@ -49,6 +49,7 @@ pub(crate) struct RefusalCase {
     pub(crate) is_distrusted: bool,
     /// The first and the last try are made by every node. So there are fewer tries in between.
     pub(crate) needs_rounds: bool,
+    pub(crate) feature_level: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +83,7 @@ impl RefusalCase {
 
     /// The earliest time at which a refusal can count.
     pub(crate) fn kept_until(&self, probation: Duration) -> Timestamp {
-        let (usual, after_outage) = kept_for(probation);
+        let (usual, after_outage) = kept_for(probation, self.feature_level);
         let outage_end = self.outage_end().filter(|_| !mutant("backlog-gets-no-day"));
         self.since()
             .plus(usual)
@@ -149,6 +150,7 @@ mod tests {
         };
         let first = 1_000;
         let case = RefusalCase {
+            feature_level: level::NEWEST,
             probation: match minutes("probation=") {
                 _ if has("endless") => Probation::Endless,
                 Some(minutes) => Probation::For(Duration::from_secs(60 * minutes)),
@@ -188,7 +190,10 @@ mod tests {
                 "spam distrusted",
                 "0 10 30 70 150 310 550 790 1030 1270 1510 1750 1990 2230 2470 2710 stays",
             ),
-            ("typo outage probation=1", "0 1 3 7 ends"),
+            (
+                "typo outage probation=1",
+                "0 1 3 7 15 31 63 127 255 511 1023 1440 ends",
+            ),
             ("spam probation=60", "0 60 420 ends"),
             ("spam outage probation=300", "0 300 2100 ends"),
             ("spam outage distrusted probation=0", "0 ends"),

@@ -2,6 +2,7 @@
 //!
 //! The ledger has only hashes of codes and links, and bounds their number. `mail.rs` sends them.
 
+pub mod effects;
 mod mail;
 
 use std::net::IpAddr;
@@ -209,7 +210,7 @@ impl Resets {
         self.account(&name)
     }
 
-    /// Uses the link up, and ends all sessions.
+    /// Uses the link up, and ends the access that the old password gave (`effects.rs`).
     ///
     /// Returns the account for a new session. `None`: its password or factor has changed again meanwhile.
     pub async fn set_password(

@@ -561,7 +561,7 @@ fn refusal(facts: &Facts<'_>) -> String {
                 .to_owned()
         }
         Probation::For(probation) => {
-            let (usual, after_outage) = kept_for(probation);
+            let (usual, after_outage) = kept_for(probation, facts.level);
             let outage = if after_outage > usual {
                 format!(
                     " Mail of an outage is tried until {} after the primary's return, or until it expires if the primary accepts none of it.",

@@ -1,6 +1,6 @@
 //! Whether a company's people would get into their inboxes in an outage now.
 
-use holdfast_ledger::customers::inbox::Reading;
+use holdfast_ledger::customers::inbox::{AddressConsent, Reading};
 use holdfast_ledger::issuer::UNUSED_AFTER;
 use holdfast_ledger::{KvError, Policy, level, query};
 use holdfast_mail::Domain;
@@ -45,7 +45,7 @@ impl States<'_> {
         Ok(())
     }
 
-    /// How many people have a way in, by a mailed link or by the company's sign-in, and how many there are. `None`: no
+    /// How many people have a way in, by a link to a confirmed address or by the company's sign-in, and how many there are. `None`: no
     /// one has, or one of the two ways has stopped working.
     pub fn prepared_people(&self, domain: &Domain) -> Result<Option<(u64, u64)>, KvError> {
         let view = self.view;
@@ -56,20 +56,22 @@ impl States<'_> {
         let issuer = query::issuer(view, domain)?;
         if addresses.waiting > 0
             || issuer.as_ref().is_some_and(|it| it.failure().is_some())
-            || addresses.usable == 0 && issuer.is_none()
+            || addresses.confirmed == 0 && issuer.is_none()
         {
             return Ok(None);
         }
         for inbox in query::each_inbox(view, domain) {
             let inbox = inbox?;
-            let has_way = issuer.is_some() || inbox.private.is_some() && inbox.bounce().is_none();
+            let has_way = issuer.is_some()
+                || inbox.consent().is_some_and(AddressConsent::gets_links)
+                    && inbox.bounce().is_none();
             if has_way && !inbox.is_disabled && !inbox.is_revoked {
                 let (all, _) = query::people_size(view, domain)?;
                 return Ok(Some((
                     if issuer.is_some() {
                         all
                     } else {
-                        addresses.usable
+                        addresses.confirmed
                     },
                     all,
                 )));

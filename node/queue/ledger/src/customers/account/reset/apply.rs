@@ -5,6 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use super::queries::open_reset_links;
 use super::{CONFIRM_TIME, PROPOSALS_MAX};
+use crate::customers::account::access::AccessEnd;
 use crate::customers::account::apply::{TEXT_BYTES_MAX, is_password, store_password};
 use crate::wire::field::Field;
 use crate::{Kv, KvError, Refusal, Reply, Tx, query, refuse, row, tables};
@@ -105,7 +106,7 @@ pub(crate) fn reset_password(
         return refuse(Refusal::WrongCode);
     }
     let row: proto::AccountRow = row::get(tx.kv, &tables::account(name))?.unwrap_or_default();
-    store_password(tx, name, row, password)?;
+    store_password(tx, name, row, password, AccessEnd::ResetByLink)?;
     Ok(Reply::Done)
 }
 

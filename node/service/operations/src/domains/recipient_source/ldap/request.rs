@@ -36,7 +36,8 @@ const ATTRIBUTES: [&str; 11] = [
 const OF_PEOPLE: &str = "entryUUID objectGUID nsUniqueId displayName cn zimbraMailDeliveryAddress \
     otherMailbox mozillaSecondEmail zimbraPrefPasswordRecoveryAddress \
     objectClass uid member uniqueMember memberUid memberOf rfc822MailMember mgrpRFC822MailMember \
-    userAccountControl nsAccountLock pwdAccountLockedTime loginDisabled accountStatus zimbraAccountStatus suspended";
+    userAccountControl nsAccountLock pwdAccountLockedTime loginDisabled accountStatus zimbraAccountStatus suspended \
+    accountExpires shadowExpire krbPrincipalExpiration loginExpirationTime pwdEndTime";
 
 pub(super) struct Search {
     pub(super) wanted: FetchKind,
