@@ -35,9 +35,17 @@ fn customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
         // lost.
         let finger = sandbox.node("n3").finger.expect("finger");
         let reported = ask(finger, &format!("{DOMAIN}\r\n"));
+        assert_eq!(reported, format!("{DOMAIN}: delivery was started.\r\n"));
+        // Only the customer's own network learns how much mail waits.
+        sandbox.must("n3", &["domain", "pickup-acl", DOMAIN, "127.0.0.0/8"]);
+        let counted = format!("{DOMAIN}: 3 messages are waiting; delivery was started.\r\n");
+        sandbox.settle();
         assert_eq!(
-            reported,
-            format!("{DOMAIN}: 3 messages are waiting; delivery was started.\r\n")
+            ask(
+                sandbox.node("n2").finger.expect("finger"),
+                &format!("{DOMAIN}\r\n")
+            ),
+            counted
         );
         let reported = ask(finger, "elsewhere.test\r\n");
         assert!(
@@ -155,10 +163,7 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
                 .contains(&format!("node @{DOMAIN} started"))
                 .then_some(reported)
         });
-        assert!(
-            reported.contains("253 ") || reported.contains("252 "),
-            "{reported}"
-        );
+        assert!(reported.contains("250 2.0.0 OK, queuing"), "{reported}");
         let received = pc.wait_for(10);
         let mut subjects: Vec<&str> = subjects(&received);
         subjects.sort_unstable();

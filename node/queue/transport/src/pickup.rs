@@ -2,9 +2,10 @@
 //!
 //! Any node answers for the whole cluster, with the cluster's counts. Mail goes only to the configured primary, so
 //! other clients gain no mail by a request. But each request for a domain with mail costs a log entry and a
-//! connection, and the answer contains the number of waiting messages. Three rules limit this:
+//! connection, and the answer can contain the number of waiting messages. Three rules limit this:
 //!
 //! - The owner of a domain says which clients may ask. An unknown domain and a forbidden one get the same answer.
+//!   Only a client in a listed network learns the number.
 //! - Delivery for a domain is started every few seconds at most.
 //! - Each client has a limit of requests.
 
@@ -15,7 +16,7 @@ use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_context::Cluster;
 use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, Stop, query};
+use holdfast_ledger::{Command, KvError, KvRead, PickupAcl, Refusal, Reply, Stop, query};
 use holdfast_mail::{Domain, Network};
 use holdfast_net::rate_limit::RateLimit;
 use parking_lot::Mutex;
@@ -56,7 +57,7 @@ pub enum Pending {
     Known(u64),
     /// Delivery was started a moment ago.
     Started,
-    /// There are more domains than one command starts, so not all mail was counted.
+    /// The client may be a stranger, or there are more domains than one command starts.
     Uncounted,
 }
 
@@ -97,7 +98,11 @@ impl PickupRequests {
             if domains.is_empty() {
                 return Err(NotStarted::NotAllowed);
             }
-            let is_truncated = domains.len() >= DOMAINS_MAX;
+            let is_listed = |domain| {
+                let acl = query::pickup_acl(&cluster.view(), domain);
+                matches!(acl, Ok(PickupAcl::Networks(_)))
+            };
+            let is_counted = domains.len() < DOMAINS_MAX && domains.iter().all(is_listed);
             // All at once, because a hundred domains in turn would take too long for the client.
             let started = domains
                 .into_iter()
@@ -109,10 +114,10 @@ impl PickupRequests {
                     _ => Pending::Started,
                 };
             }
-            Ok(if is_truncated {
-                Pending::Uncounted
-            } else {
+            Ok(if is_counted {
                 pending
+            } else {
+                Pending::Uncounted
             })
         })
     }

@@ -12,6 +12,7 @@ use clap::Subcommand;
 use holdfast_admin_proto::Empty;
 use holdfast_cluster::recovery::copy::{self, Contents};
 use holdfast_cluster::recovery::offline::{self, Purpose};
+use rustix::fs::{FileType, Mode};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 use tonic::{Code, Response};
@@ -209,7 +210,16 @@ fn pipe_out() -> Result<io::Stdout, Failure> {
             .exit(Exit::Usage)
             .fix("name a file, or pipe the output into a program"));
     }
-    Ok(io::stdout())
+    // The shell has created the file, usually for all to read.
+    let out = io::stdout();
+    let is_file =
+        rustix::fs::fstat(&out).is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file());
+    if is_file && let Err(error) = rustix::fs::fchmod(&out, Mode::RUSR | Mode::WUSR) {
+        eprintln!(
+            "warning: other users may be able to read the backup, because its mode cannot be set to 600: {error}"
+        );
+    }
+    Ok(out)
 }
 
 /// Spools a backup from a pipe to a file, because a restore verifies all of it first. The file is on the

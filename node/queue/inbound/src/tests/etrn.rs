@@ -20,10 +20,19 @@ async fn etrn_tells_the_truth_and_starts_a_domain_once_in_a_while() {
         "459 4.7.1 node @example not allowed: this server has no such domain for your address"
     );
     node.configure("bar.example").await;
+    // A stranger does not even learn whether there is mail.
     assert_eq!(
-        client.ask("ETRN @bar.example").await.split(' ').next(),
-        Some("251")
+        client.ask("ETRN @bar.example").await,
+        "250 2.0.0 OK, queuing for node @bar.example started"
     );
+    for name in ["sub.bar.example", "foo.example"] {
+        let own = vec![Network::parse("127.0.0.0/8").unwrap()];
+        node.propose(Command::SetPickupAcl {
+            domain: domain(name),
+            pickup_acl: PickupAcl::Networks(own),
+        })
+        .await;
+    }
     assert_eq!(
         client.ask("ETRN #sub.bar.example").await,
         "251 2.0.0 OK, no messages waiting for node sub.bar.example"

@@ -47,3 +47,4 @@
       ansible.builtin.command:
         cmd: "{{ holdfast_command }} cluster join -"
         stdin: "{{ (holdfast_invitation.stdout | from_json).token }}"
+      no_log: true
