@@ -340,7 +340,7 @@ impl Run {
     pub fn hold_for_minutes(&self, domain: &'static str, minutes: u32) {
         let time = format!("{minutes}m");
         self.sandbox
-            .set_up("n1", &["domain", "set", domain, "--hold", &time]);
+            .set_up("n1", &["domain", "set", domain, "--hold", &time, "--yes"]);
         self.recorder.record(Event::Hold {
             domain: domain.to_owned(),
             seconds: f64::from(minutes) * 60.0,

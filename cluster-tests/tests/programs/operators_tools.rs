@@ -173,7 +173,14 @@ fn the_role_forms_a_cluster_changes_nothing_the_second_time_and_upgrades_node_by
             ],
             &["account", "add", "ann", "--domain", "example.test"],
             &["access", "token", "add", "billing", "--scope", "read"],
-            &["notify", "add", "https://hooks.example/a"],
+            &[
+                "notify",
+                "add",
+                "https://hooks.example/a",
+                "--all",
+                "--format",
+                "json",
+            ],
         ] {
             let again = [command, &["--if-missing"]].concat();
             let (first, second) = (ask("n1", &again), ask("n1", &again));

@@ -24,6 +24,7 @@ pub(crate) fn add_hook(sandbox: &Sandbox, hook: &Hook, path: &str, format: &str)
         "notify",
         "add",
         &hook.url(path),
+        "--all",
         "--format",
         format,
         "--private-addresses",

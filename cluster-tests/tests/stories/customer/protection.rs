@@ -63,6 +63,7 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
                 "notify",
                 "add",
                 &hook.url("/"),
+                "--all",
                 "--private-addresses",
                 "allow",
             ],

@@ -363,6 +363,22 @@ fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
         wait_for("the new owner", || {
             (billing(&["other order", "4713", "large"])["reference"] == "4713").then_some(())
         });
+        // The order waits for the end of the former customer's mail.
+        let order = billing(&["read"]);
+        assert!(order.to_string().contains("former customer"), "{order}");
+        let purge = [
+            "mail",
+            "purge",
+            "--domain",
+            "shop.test",
+            "--finished",
+            "--yes",
+        ];
+        assert_eq!(sandbox.must("n1", &purge)["messages"], 2);
+        wait_for("the start of the contract", || {
+            drop(sandbox.ask("n1", &["domain", "check", "shop.test"]));
+            (billing(&["read"])["state"] != "unproven").then_some(())
+        });
         next_month(&sandbox);
 
         let lines = |month: &str| {

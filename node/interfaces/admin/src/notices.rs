@@ -3,7 +3,7 @@
 use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::notice::{Target, TargetKind, shown_address};
-use holdfast_ledger::query;
+use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::names;
 use holdfast_operations::notices::targets::{self, Line, NewTarget, Targets};
@@ -55,6 +55,11 @@ impl Owner {
         &self,
         asked: &wire::TargetAddRequest,
     ) -> Result<wire::TargetAddReply, Error> {
+        if self.owner.is_none() && !asked.all && self.has_customers().await? {
+            let why = "without --domain, this target would get the notices of all customers";
+            let fix = "for one customer, add --domain DOMAIN. For an operator, add --all";
+            return Err(Error::conflict(why).unchanged().operator_fix(fix));
+        }
         let new = NewTarget {
             address: &asked.address,
             format: &asked.format,
@@ -69,6 +74,14 @@ impl Owner {
                 added.secret
             },
         })
+    }
+
+    async fn has_customers(&self) -> Result<bool, KvError> {
+        let read = self.cluster.read_long(|view| {
+            let accounts = query::accounts(view, None, usize::MAX)?;
+            Ok(accounts.iter().any(|it| it.role.is_none()))
+        });
+        read.await
     }
 
     pub(super) async fn confirm(&self, asked: &wire::TargetRequest) -> Result<wire::Target, Error> {

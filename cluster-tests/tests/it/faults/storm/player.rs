@@ -69,7 +69,7 @@ impl Storm {
                         .note(format!("{id} is damaged, and is given up"));
                     let node = &run.sandbox.names()[0];
                     run.sandbox
-                        .must(node, &["mail", "discard", "--on-hold", id]);
+                        .must(node, &["mail", "discard", "--on-hold", id, "--yes"]);
                 }
             }
             let is_healthy = status["healthy"] == true;

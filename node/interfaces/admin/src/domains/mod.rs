@@ -176,9 +176,6 @@ pub(super) async fn set(
         expire_now: request.expire_now,
         dry_run: request.dry_run,
     };
-    let purge_warning = retired::find(&cluster, &request.name)?.map(|_| {
-        "the name is added as a new customer's, which purges the finished mail of its cancelled owner".to_owned()
-    });
     let look_up = request
         .look_up_primary
         .then(|| check::primary_warning(&cluster, &change));
@@ -196,7 +193,7 @@ pub(super) async fn set(
     if !request.primary.is_empty() && !request.dry_run {
         moved::dismiss(&cluster, parse(&cluster, &request.name)?).await?;
     }
-    let warnings = [purge_warning, primary_warning, filter_warning];
+    let warnings = [primary_warning, filter_warning];
     Ok(match changed {
         Changed::Order(order) => {
             to_wire(&cluster.view(), Summary::of_order(&cluster.view(), &order)?)?
@@ -224,6 +221,7 @@ pub(super) async fn remove(
     let cluster = call.cluster()?;
     let (name, dry_run) = (&request.name, request.dry_run);
     Ok(wire::DomainRemoveReply {
+        is_order: query::order(&cluster.view(), &parse(&cluster, name)?)?.is_some(),
         finished_messages: retired::purge_or_remove(&cluster, &call.person, name, dry_run).await?,
         is_in_zone: dry_run && check::names_a_node(&cluster, &parse(&cluster, name)?).await?,
     })

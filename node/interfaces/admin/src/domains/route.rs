@@ -17,7 +17,7 @@ pub(crate) async fn set(call: &Call, request: wire::RouteSetRequest) -> Result<w
     let (old, new) = if request.dry_run {
         // A dry run does not check the route against the primary's port, because the primary may change too.
         let old = query::route(&cluster.view(), &domain)?;
-        (old.clone(), change.applied_to(old)?)
+        (old.clone(), change.applied_to(old, false)?)
     } else {
         route::set(&cluster, &call.person, &domain, change).await?
     };
@@ -128,13 +128,13 @@ mod tests {
         };
         let route = change(&request)
             .unwrap()
-            .applied_to(Route::default())
+            .applied_to(Route::default(), false)
             .unwrap();
         let private = wire::RouteSetRequest {
             private: Some(true),
             ..wire::RouteSetRequest::default()
         };
-        let route = change(&private).unwrap().applied_to(route).unwrap();
+        let route = change(&private).unwrap().applied_to(route, false).unwrap();
         assert_eq!(route.tls, RouteTls::Verified);
         assert_eq!(route.login, Some(("us".to_owned(), "secret".to_owned())));
         let shown = to_wire(&route);

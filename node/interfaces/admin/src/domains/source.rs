@@ -53,6 +53,7 @@ pub(crate) fn to_wire(shown: SourceView) -> wire::Source {
         authority: shown.source.authority,
         client_certificate: String::new(),
         has_client_certificate: shown.has_client_certificate,
+        has_secret: shown.has_secret,
         next_servers: shown.source.next_servers,
         whole: shown.source.whole,
         fetched_at_ms: shown.fetched_at.map_or(0, |at| at.0),

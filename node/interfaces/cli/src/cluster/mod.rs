@@ -22,7 +22,7 @@ use crate::cli::{Global, values};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::node::name_use::{self, Absence};
-use crate::output::confirm::{confirmed, must_ask};
+use crate::output::confirm::{Stake, confirmed, is_at_a_terminal};
 use crate::output::progress::{follow, on_stderr};
 use crate::output::{self, Output};
 use crate::status;
@@ -271,9 +271,13 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
     if !dry_run {
         // Begin with a dry run, so that the operator is not asked to confirm a removal that would be refused.
         let trial = follow(&failed, client.leave(asked(true)).await, |_| {}).await?;
-        if must_ask(yes) {
+        if !yes && is_at_a_terminal() {
             let status = status::ask(client).await?;
-            if !confirmed(&leave_question(&status, &node, &trial))? {
+            if !confirmed(
+                &failed,
+                &leave_question(&status, &node, &trial),
+                Stake::NoMail,
+            )? {
                 return output.line("Nothing was changed.");
             }
         } else if !yes {

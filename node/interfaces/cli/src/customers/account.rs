@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::cli::{Global, values};
 use crate::client::{self, Client, Pages};
 use crate::failure::{Exit, Failure};
-use crate::output::confirm::{confirmed, must_ask};
+use crate::output::confirm::{Stake, confirmed};
 use crate::output::{self, Now, Output};
 
 const ADD: &str = r#"Example:
@@ -65,7 +65,7 @@ pub(crate) enum Account {
         #[arg(long, value_name = "SIZE", value_parser = size_or_default)]
         send_bytes: Option<u64>,
     },
-    /// Give an account a new password; this ends its sessions, company sign-ins and recovery address
+    /// Reset an account's password; this ends its sessions, tokens, sign-in links, company sign-ins and recovery address
     Password {
         /// Name in `account list`
         name: String,
@@ -246,9 +246,15 @@ pub(crate) async fn run(
             let follows = format!(
                 "{name} cannot sign in any more, and its tokens stop working. The sign-in links that it created are \
                  revoked, and single sign-on is turned off if it set that up. Private addresses that it has entered \
-                 get no sign-in links until they are confirmed. The account cannot be restored."
+                 get no sign-in links until another account keeps them. The account cannot be restored."
             );
-            if must_ask(yes) && !confirmed(&follows)? {
+            if !yes
+                && !confirmed(
+                    &format!("the account {name} was not removed"),
+                    &follows,
+                    Stake::NoMail,
+                )?
+            {
                 output.line("Nothing was changed.")?;
                 return Ok(Exit::Done);
             }
@@ -303,8 +309,11 @@ async fn set(
     let value =
         json!({"name": name, "done": done, "password": generated, "effects": reply.effects});
     output.result("account-set/v1", &value, generated.unwrap_or(sentence))?;
-    if !output.is_json() {
-        output.lines(&reply.effects)?;
+    let effects = reply.effects.iter().map(|it| output::plain(it));
+    if generated.is_some() {
+        effects.for_each(|it| output.remark(&it));
+    } else if !output.is_json() {
+        output.lines(&Vec::from_iter(effects))?;
     }
     Ok(())
 }

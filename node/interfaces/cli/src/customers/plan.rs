@@ -16,7 +16,7 @@ use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::domain::change_line;
 use crate::domain::flags::{self, Settings};
-use crate::domain::shortened::{self, EXPIRE_NOW, NO_GRACE};
+use crate::domain::shortened::{self, EXPIRE_NOW, NO_GRACE, YES};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
@@ -83,6 +83,8 @@ pub(crate) struct Offer {
     /// Whether its customers can turn on webmail (reading and answering mail in the portal) [unless set: yes]
     #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
     reading: Option<bool>,
+    #[arg(long, help = YES)]
+    yes: bool,
 }
 
 impl Offer {
@@ -134,6 +136,11 @@ pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Resul
 
 /// Builds a plan from the options. Fields without an option stay unset.
 fn plan_from_options(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Failure> {
+    shortened::check_unit(
+        &format!("the plan {name} was not set"),
+        offer.settings.0.hold_ms,
+        offer.yes,
+    )?;
     let step_price = offer.step_price.clone();
     if let (Some(price), Some(step)) = (&price, &step_price)
         && price.currency != step.currency

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::flags::{self, Settings};
 use super::route::{self, Route, RouteChange};
-use super::shortened::{self, EXPIRE_NOW, NO_GRACE};
+use super::shortened::{self, EXPIRE_NOW, NO_GRACE, YES};
 use crate::client::{self, Client, by_name};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
@@ -36,6 +36,8 @@ pub(crate) struct NewDomain {
     /// Only check whether it is possible
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[arg(long, help = YES)]
+    pub(crate) yes: bool,
 }
 
 #[derive(Args, Debug, Default)]
@@ -54,6 +56,8 @@ pub(crate) struct DomainChange {
     /// Only check whether it is possible
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[arg(long, help = YES)]
+    pub(crate) yes: bool,
     /// Turn off the customer's single sign-on, and end its sessions. Only the customer can turn it on again
     #[arg(long, conflicts_with_all = ["dry_run", "expire_now"])]
     pub(crate) remove_issuer: bool,
@@ -112,6 +116,7 @@ pub(super) async fn add(
         subscription: asked.subscription,
         expire_now: asked.expire_now,
         dry_run: asked.dry_run,
+        yes: asked.yes,
         remove_issuer: false,
         keep_private_addresses: false,
         route: Route::default(),
@@ -198,6 +203,7 @@ pub(crate) async fn set(
         "set"
     };
     let failed = format!("{} was not {verb}", asked.name);
+    shortened::check_unit(&failed, asked.settings.0.hold_ms, asked.yes)?;
     let domain = request(asked, known);
     if asked.route == Route::default() {
         return send(client, Some(domain), None, &failed).await;
@@ -206,7 +212,7 @@ pub(crate) async fn set(
     let before = client::answer(&failed, client.domain_get(by_name(&asked.name))).await?;
     let new_primary = asked.primary.as_deref();
     let primary = Some(&before.primary[..]);
-    let RouteChange { request, new } =
+    let RouteChange { request, mut new } =
         RouteChange::ask(client, route, new_primary, primary, &failed).await?;
     let route = Some(RouteSetRequest {
         dry_run: asked.dry_run,
@@ -221,6 +227,11 @@ pub(crate) async fn set(
     } else {
         send(client, Some(domain), route, &failed).await?
     };
+    // The dry run of the route did not know the new primary.
+    if new_primary.is_some() && !asked.dry_run {
+        let after = client::answer(&failed, client.domain_get(by_name(&asked.name))).await;
+        new = after.ok().and_then(|it| it.route).unwrap_or(new);
+    }
     Ok(Shown {
         route: Some(new),
         ..domain

@@ -4,8 +4,8 @@ use holdfast_admin_proto::{DomainEraseReply, DomainName};
 use serde_json::{Value, json};
 
 use crate::client::{self, Client};
-use crate::failure::{Exit, Failure};
-use crate::output::confirm::{confirmed, is_at_a_terminal};
+use crate::failure::Failure;
+use crate::output::confirm::{Stake, confirmed};
 use crate::output::{self, Output};
 
 /// Remove all data of a customer from every node, permanently
@@ -34,12 +34,7 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
     if !dry_run && !yes {
         let found = client::answer(&failed, client.domain_erase(asked(true))).await?;
         let follows = format!("{} This cannot be undone.", effects(&name, &found));
-        if !is_at_a_terminal() {
-            return Err(Failure::new(failed, "this needs a confirmation")
-                .exit(Exit::Refused)
-                .fix(format!("add --yes. {follows}")));
-        }
-        if !confirmed(&follows)? {
+        if !confirmed(&failed, &follows, Stake::Mail)? {
             return output.line("Nothing was changed.");
         }
     }
@@ -72,7 +67,7 @@ fn effects(name: &str, reply: &DomainEraseReply) -> String {
         );
     }
     let consequence = if reply.is_protected {
-        "Queued mail is not delivered, and its senders are not notified. Every node rejects new mail (550), so take \
+        "Queued mail is not delivered, and its senders are not notified. Every node defers new mail, so take \
              this cluster's hosts out of the MX records first."
     } else {
         "It is not a domain of this cluster now."

@@ -1,12 +1,12 @@
 //! `holdfast domain remove` and `domain cancel`.
 
-use holdfast_admin_proto::DomainName;
+use holdfast_admin_proto::{DomainName, DomainRemoveReply};
 use serde_json::json;
 use tonic::{Code, Response};
 
 use crate::client::{self, Client};
 use crate::failure::Failure;
-use crate::output::confirm::{confirmed, must_ask};
+use crate::output::confirm::{Stake, confirmed};
 use crate::output::{self, Output, progress};
 
 pub(super) async fn run(
@@ -22,17 +22,20 @@ pub(super) async fn run(
         dry_run,
     };
     // Count the finished mail in a dry run. A long removal takes several calls, and the last counts only the rest.
-    let (mut finished, mut is_in_zone) = (0, false);
-    let must_ask = !dry_run && must_ask(yes);
-    match client::answer(&failed, client.domain_remove(asked(true))).await {
-        Ok(reply) => (finished, is_in_zone) = (reply.finished_messages, reply.is_in_zone),
+    let must_ask = !dry_run && !yes;
+    let DomainRemoveReply {
+        finished_messages: finished,
+        is_in_zone,
+        is_order,
+    } = match client::answer(&failed, client.domain_remove(asked(true))).await {
+        Ok(reply) => reply,
         // Do not ask the operator to confirm a removal that would be refused.
         Err(failure) if dry_run || must_ask => return Err(failure),
         // The dry run may have read a stale state. The real removal goes through the Raft log, and decides.
-        Err(_) => {}
-    }
+        Err(_) => DomainRemoveReply::default(),
+    };
     output.warn(is_in_zone.then(|| {
-        format!("the MX records of {name} still name this cluster. Remove them, or mail that comes here bounces")
+        format!("the MX records of {name} still name this cluster. Remove them: the nodes defer its mail")
     }));
     let with_it = |verb: &str| match finished {
         0 => String::new(),
@@ -43,11 +46,11 @@ pub(super) async fn run(
     };
     if must_ask {
         let follows = format!(
-            "Every node rejects mail for {name} from then on (550), and senders bounce it. Take this \
+            "Every node defers mail for {name} from then on, and queues none. Take this \
              cluster's hosts out of its MX records first. Its settings and its list of recipients are forgotten.{}",
             with_it("goes")
         );
-        if !confirmed(&follows)? {
+        if !confirmed(&failed, &follows, Stake::of_messages(finished))? {
             return output.line("Nothing was changed.");
         }
     }
@@ -68,9 +71,11 @@ pub(super) async fn run(
     let text = if dry_run {
         let with_it = with_it("would go");
         format!("{name} could be removed.{with_it} Nothing was changed.")
+    } else if is_order {
+        format!("The order for {name} is removed. No mail was deleted.")
     } else {
         let with_it = with_it("went");
-        format!("{name} removed; mail for it is rejected from now on.{with_it}")
+        format!("{name} removed; no mail for it is accepted from now on.{with_it}")
     };
     output.result("domain-remove/v1", &value, &text)
 }
@@ -83,18 +88,24 @@ pub(super) async fn cancel(
 ) -> Result<(), Failure> {
     let asked = client::by_name(&name);
     let failed = format!("{name} was not cancelled");
-    // The count is only for display. If it cannot be read, the cancellation reports the error.
-    let shown = client::answer(&failed, client.domain_get(asked.clone())).await;
-    let messages = shown.ok().map(|it| it.held_messages);
+    let messages = match client::answer(&failed, client.domain_get(asked.clone())).await {
+        Ok(shown) => Some(shown.held_messages),
+        Err(failure) if !yes => return Err(failure),
+        // The cancellation reports the error.
+        Err(_) => None,
+    };
     let waiting = messages
         .filter(|it| *it > 0)
         .map(|it| format!("Its queue has {}. ", output::count(it, "message")));
     let follows = waiting.unwrap_or_default()
         + "Mail that is not delivered within a day expires, and then the domain is removed.";
-    if must_ask(yes)
-        && !confirmed(&format!(
-            "{name} accepts no more mail, and is no longer billed. {follows}"
-        ))?
+    let question = format!("{name} accepts no more mail, and is no longer billed. {follows}");
+    if !yes
+        && !confirmed(
+            &failed,
+            &question,
+            Stake::of_messages(messages.unwrap_or(0)),
+        )?
     {
         return output.line("Nothing was changed.");
     }

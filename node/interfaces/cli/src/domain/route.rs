@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use holdfast_admin_proto::{Route as Shown, RouteSetRequest};
+use holdfast_operations::domains::consequences::login_ends;
 use holdfast_operations::domains::explain::BY_MX;
 use serde_json::{Value, json};
 
@@ -26,7 +27,7 @@ pub(crate) struct Route {
     /// needs a certificate that is valid for the host's name [unless set: auto]
     #[arg(long, value_enum, value_name = "WHEN")]
     pub(crate) tls: Option<Tls>,
-    /// Log in at the primary with this name; TLS must be `required` or `verified`
+    /// Log in at the primary with this name, until the primary changes; without --tls, this implies `verified`
     #[arg(long, value_name = "USER", requires = "secret_file")]
     pub(crate) login: Option<String>,
     /// The file whose only line is the login's secret; `-` reads standard input
@@ -116,10 +117,19 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let failed = format!("the route of {name} was not changed");
     let request = request(name, asked, &failed)?;
+    let mut old_user = String::new();
+    if asked.to.is_some() && !asked.no_login {
+        let before = client::answer(&failed, client.domain_get(client::by_name(name))).await?;
+        old_user = before.route.unwrap_or_default().user;
+    }
     let route = client::answer(&failed, client.route_set(request)).await?;
     let mut value = as_json(&route);
     value["name"] = name.into();
-    output.result("domain-route/v1", &value, &lines(&route).join("\n"))
+    let mut lines = lines(&route);
+    if !old_user.is_empty() && route.user.is_empty() {
+        lines.push(login_ends(&name, &old_user));
+    }
+    output.result("domain-route/v1", &value, &lines.join("\n"))
 }
 
 /// A change of the route that has passed a dry run, with the route that it would give. Nothing is changed yet.

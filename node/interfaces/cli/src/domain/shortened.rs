@@ -2,11 +2,15 @@
 //!
 //! Mail that the new lifetime would end gets a day of grace, in which the operator can undo a mistaken change.
 
+use std::time::Duration;
+
 use holdfast_admin_proto::Shortened;
+use holdfast_mail::readable::span_in_words;
 use holdfast_operations::domains::settings;
 use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
 
+use crate::failure::{Exit, Failure};
 use crate::output;
 
 /// The help of `--expire-now`.
@@ -15,6 +19,28 @@ pub(crate) const EXPIRE_NOW: &str = "A shorter --lifetime applies to queued mail
 
 /// The answer to `--expire-now` where it ends nothing.
 pub(crate) const NO_GRACE: &str = "No queued mail is in a grace period.";
+
+/// The help of `--yes`.
+pub(crate) const YES: &str = "Confirm a --lifetime below one hour";
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Fails for a lifetime below one hour, unless it is confirmed: `1m` is easily meant as a month.
+pub(crate) fn check_unit(
+    failed: &str,
+    lifetime_ms: Option<u64>,
+    is_confirmed: bool,
+) -> Result<(), Failure> {
+    let Some(ms) = lifetime_ms.filter(|ms| (1..HOUR_MS).contains(ms) && !is_confirmed) else {
+        return Ok(());
+    };
+    let lifetime = span_in_words(Duration::from_millis(ms));
+    Err(
+        Failure::new(failed, format!("mail would expire after {lifetime}"))
+            .exit(Exit::Refused)
+            .fix("for a month, write 30d. If you mean less than an hour, add --yes"),
+    )
+}
 
 /// The node's sentences, and the commands that undo the change and that end the grace. `set` is the command that
 /// changes the lifetime, as in `domain set example.org`, and `undo` has the options that restore the old lifetime.
@@ -40,7 +66,12 @@ pub(crate) fn former_lifetime(shortened: &Shortened) -> String {
         hold_ms: Some(shortened.lifetime_before_ms),
         ..Policy::default()
     };
-    format!("--{}", settings::sentence(&former))
+    let is_short = (1..HOUR_MS).contains(&shortened.lifetime_before_ms);
+    format!(
+        "--{}{}",
+        settings::sentence(&former),
+        if is_short { " --yes" } else { "" }
+    )
 }
 
 /// `null`: no queued mail is affected.

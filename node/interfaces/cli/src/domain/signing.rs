@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::dns::word;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
-use crate::output::confirm::{confirmed, must_ask};
+use crate::output::confirm::{Stake, confirmed};
 use crate::output::{self, Output};
 
 const EXAMPLES: &str = r#"Examples:
@@ -50,7 +50,7 @@ pub(super) async fn run(
         let follows = format!(
             "The private keys of {name} are deleted. Its replies may be rejected until a new key is in its DNS."
         );
-        if must_ask(asked.yes) && !confirmed(&follows)? {
+        if !asked.yes && !confirmed("signing was not stopped", &follows, Stake::NoMail)? {
             output.line("Nothing was changed.")?;
             return Ok(Exit::Done);
         }

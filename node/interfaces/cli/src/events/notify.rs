@@ -10,7 +10,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::{self, Output, plain};
 
 const EXAMPLES: &str = r#"Examples:
-  holdfast notify add oncall@example.net
+  holdfast notify add oncall@example.net --all
   holdfast notify add https://hooks.example.net/T0/B0 --format chat --domain example.org
   holdfast notify log --domain example.org"#;
 
@@ -30,12 +30,17 @@ enum Command {
     Add {
         /// A mail address, or a URL
         address: String,
-        /// What a webhook gets: an event for programs, a message for a chat, a card for Microsoft Teams, or plain text [default: json]
+        /// What a webhook gets: an event for programs, a message for a chat, a card for Microsoft Teams, or plain text. Only
+        /// `json` gets no faults of the cluster [default with --domain or --json: json]
         #[arg(long, value_parser = ["json", "chat", "teams", "text"])]
         format: Option<String>,
         /// Whether the webhook may have a private address, and any port [default: refuse]
         #[arg(long, value_name = "WHETHER", value_parser = ["allow", "refuse"])]
         private_addresses: Option<String>,
+        /// Notify it about all domains, and about the cluster. Once there are customers' accounts, this or --domain is
+        /// required
+        #[arg(long)]
+        all: bool,
     },
     /// Confirm a mailbox with the code that it got
     Confirm {
@@ -73,10 +78,13 @@ pub(crate) async fn run(global: &Global, asked: Notify, output: Output) -> Resul
             address,
             format,
             private_addresses,
+            all,
         } => {
+            check_scope(&address, &domain, all, format.is_some() || output.is_json())?;
             let new = TargetAddRequest {
                 domain,
                 address,
+                all,
                 format: format.unwrap_or_default(),
                 private: private_addresses.is_some_and(|it| it == "allow"),
             };
@@ -111,6 +119,22 @@ pub(crate) async fn run(global: &Global, asked: Notify, output: Output) -> Resul
     Ok(Exit::Done)
 }
 
+fn check_scope(address: &str, domain: &str, all: bool, has_format: bool) -> Result<(), Failure> {
+    let (why, fix) = if all && !domain.is_empty() {
+        ("--all contradicts --domain", "leave one of them out")
+    } else if domain.is_empty() && address.contains("://") && !has_format {
+        (
+            "an operator's webhook needs --format, because `json` gets no faults of the cluster",
+            "for people, add --format chat, teams or text. For a program, add --format json",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new("the target was not added", why)
+        .exit(Exit::Usage)
+        .fix(fix))
+}
+
 async fn read(client: &mut Client, name: String) -> Result<NoticeList, Failure> {
     let asked = client::by_name(&name);
     answer("the notices are not known", client.notices(asked)).await
@@ -120,6 +144,10 @@ async fn add(client: &mut Client, new: TargetAddRequest, output: Output) -> Resu
     let of_domain = match new.domain.as_str() {
         "" => String::new(),
         name => format!(" --domain {name}"),
+    };
+    let about = match new.domain.as_str() {
+        "" => "all domains".to_owned(),
+        name => name.to_owned(),
     };
     let added = answer("the target was not added", client.target_add(new)).await?;
     let target = added.target.unwrap_or_default();
@@ -133,12 +161,12 @@ async fn add(client: &mut Client, new: TargetAddRequest, output: Output) -> Resu
     let to = plain(&target.address);
     output.line(if target.confirmed {
         format!(
-            "Notices go to {to} from now on. To test it: holdfast notify test {id}{of_domain}\n\
+            "Notices about {about} go to {to} from now on. To test it: holdfast notify test {id}{of_domain}\n\
              The secret for their signatures is shown only now: {secret}"
         )
     } else {
         format!(
-            "A mail with a code is on its way to {to}. Open its link, or run: holdfast notify confirm {id} CODE{of_domain}"
+            "A mail with a code is on its way to {to}. For notices about {about}, open its link, or run: holdfast notify confirm {id} CODE{of_domain}"
         )
     })
 }

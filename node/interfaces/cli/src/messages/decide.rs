@@ -22,7 +22,7 @@ pub(crate) struct Which {
     /// Only show how much mail that is, with some of its senders and recipients
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation; scripts need this if they give no ids
+    /// Do not ask for confirmation; scripts need this without ids, and to bounce, discard or purge
     #[arg(long)]
     yes: bool,
 }
@@ -127,8 +127,8 @@ pub(super) async fn run(
             .unwrap_or_default(),
         ..MailDisposeRequest::default()
     };
-    let is_final = matches!(how, "bounce" | "purge");
-    let must_ask = which.ids.is_empty() && !which.yes || is_final && confirm::must_ask(which.yes);
+    let is_final = matches!(how, "bounce" | "discard" | "purge");
+    let must_ask = !which.yes && (which.ids.is_empty() || is_final);
     if must_ask && !which.dry_run && !is_confirmed(client, &mut asked).await? {
         return output.line("Nothing was changed.");
     }
@@ -222,14 +222,11 @@ async fn is_confirmed(
     if reply.shared > 0 {
         eprintln!("{}.", skipped(&reply));
     }
-    if !confirm::is_at_a_terminal() {
-        let would = format!("{count} would be {done}. Not on a terminal: add --yes");
-        return Err(Failure::new(would, "").exit(Exit::Refused));
-    }
     if let Some(which) = &mut asked.which {
         which.received_before_ms = reply.now_ms;
     }
-    if reply.messages == 0 {
+    // A script that selects by a filter must fail at its first run, and not at the first one that finds mail.
+    if reply.messages == 0 && (!asked.ids.is_empty() || confirm::is_at_a_terminal()) {
         return Ok(true);
     }
     let consequence = match asked.how.as_str() {
@@ -247,7 +244,11 @@ async fn is_confirmed(
     };
     let size = output::bytes(reply.bytes);
     let question = format!("{count}, {size}, will be {done}.{consequence}");
-    Ok(confirm::confirmed(&question)?)
+    confirm::confirmed(
+        &format!("no mail was {done}"),
+        &question,
+        confirm::Stake::Mail,
+    )
 }
 
 /// The domains of the selected mail, and some of its senders and recipients.

@@ -15,7 +15,7 @@ use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
-use crate::output::confirm::{confirmed, must_ask};
+use crate::output::confirm::{Stake, confirmed, is_at_a_terminal};
 use crate::output::progress::{follow, on_stderr};
 use name_use::Absence;
 
@@ -151,14 +151,14 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
         with: with.clone(),
         dry_run,
     };
-    if !dry_run && must_ask(yes) {
+    if !dry_run && !yes && is_at_a_terminal() {
         // Begin with a dry run, so that the operator is not asked to confirm a change that would be refused.
         follow(&failed, client.node_replace(request(true)).await, |_| {}).await?;
         let follows = format!(
             "{with} takes the place of {dead}. The cluster refuses {dead} from then on, and mail that is only on the \
              disk of {dead} is lost."
         );
-        if !confirmed(&follows)? {
+        if !confirmed(&failed, &follows, Stake::NoMail)? {
             return output.line("Nothing was changed.");
         }
     }

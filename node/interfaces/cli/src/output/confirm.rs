@@ -1,21 +1,45 @@
 //! Asks for confirmation before a change that cannot be undone.
+//!
+//! A person at a terminal is always asked. Without a terminal, a change that can lose mail needs `--yes`.
 
 use std::io::{self, IsTerminal, Write};
 
-/// Whether to ask for confirmation. That happens only at a terminal, so that scripts without `--yes` keep working.
-pub(crate) fn must_ask(yes: bool) -> bool {
-    !yes && is_at_a_terminal()
+use crate::failure::{Exit, Failure};
+
+/// What is at stake if the command is a slip.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stake {
+    Mail,
+    NoMail,
+}
+
+impl Stake {
+    pub(crate) fn of_messages(messages: u64) -> Self {
+        if messages > 0 {
+            Self::Mail
+        } else {
+            Self::NoMail
+        }
+    }
 }
 
 pub(crate) fn is_at_a_terminal() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Prints the consequences `what`, and returns whether the person at the terminal types yes.
-pub(crate) fn confirmed(what: &str) -> io::Result<bool> {
-    eprint!("{what} Type yes: ");
-    io::stderr().flush()?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(answer.trim().eq_ignore_ascii_case("yes"))
+/// Returns whether a command without `--yes` goes on. `follows` has its consequences, with the amount of mail.
+pub(crate) fn confirmed(failed: &str, follows: &str, stake: Stake) -> Result<bool, Failure> {
+    if is_at_a_terminal() {
+        eprint!("{follows} Type yes: ");
+        io::stderr().flush()?;
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer)?;
+        return Ok(answer.trim().eq_ignore_ascii_case("yes"));
+    }
+    match stake {
+        Stake::NoMail => Ok(true),
+        Stake::Mail => Err(Failure::new(failed, "this needs a confirmation")
+            .exit(Exit::Refused)
+            .fix(format!("add --yes. {follows}"))),
+    }
 }

@@ -20,7 +20,7 @@ const CREATE: &[(&str, &str)] = &[
     ("account token add", "ann --scope read --label script"),
     ("access grant", "ann --role viewer --out DIR/ann.pem"),
     ("access token add", "billing --scope read"),
-    ("notify add", "https://hooks.example/a"),
+    ("notify add", "https://hooks.example/a --format json --all"),
     ("drill schedule set", "weekly --kind node-loss --every 7d"),
     ("cluster acme use", "--directory https://SILENT/ --agree"),
     ("cluster acme new-key", ""),

@@ -77,7 +77,7 @@ impl Masks {
     }
 
     pub(crate) fn hide(&mut self, text: &str) -> String {
-        self.has_targets |= text.contains("Notices go to");
+        self.has_targets |= text.contains("To test it: holdfast notify test");
         let mut text = minutes(text);
         for (known, name) in &self.known {
             text = text.replace(known, name);

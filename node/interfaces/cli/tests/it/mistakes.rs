@@ -59,15 +59,19 @@ impl Operator {
         self.0.send("ann@sender.example", &to, "Hello")[..3].to_owned()
     }
 
+    fn set_clock(&self, ahead_ms: u64) {
+        let [new, clock] = ["clock.new", "clock"].map(|file| self.0.folder().join(file));
+        fs::write(&new, ahead_ms.to_string()).expect("written");
+        fs::rename(new, clock).expect("renamed");
+    }
+
     /// Queues a message under a plan of 30 days, and lets six days pass.
     fn has_old_mail(&self) {
         self.says("plan add long --price 5EUR --lifetime 30d", 0, "added");
         self.says("plan add cheap --price 1EUR --lifetime 5d", 0, "added");
         self.says("domain set a.example --plan long", 0, "changed");
         assert_eq!(self.answer_for("joe"), "250");
-        let [new, clock] = ["clock.new", "clock"].map(|file| self.0.folder().join(file));
-        fs::write(&new, (6 * DAY_MS).to_string()).expect("written");
-        fs::rename(new, clock).expect("renamed");
+        self.set_clock(6 * DAY_MS);
         self.waits_for("mail list", |mail| {
             mail["age_ms"].as_u64() >= Some(6 * DAY_MS)
         });
@@ -288,8 +292,9 @@ fn much_finished_mail_goes_with_its_domain_and_only_with_it() {
     let all = SENDERS * EACH + 1;
     let words = "cannot be redelivered: 1,101 messages";
     operator.says("domain remove a.example --dry-run", 0, words);
+    operator.says("domain remove a.example", 5, words);
     assert_eq!(
-        operator.json("domain remove a.example")["finished_messages"],
+        operator.json("domain remove a.example --yes")["finished_messages"],
         all
     );
     operator.says("audit", 0, "finished mail of a.example purged");
@@ -297,5 +302,51 @@ fn much_finished_mail_goes_with_its_domain_and_only_with_it() {
     assert_eq!(
         operator.json("domain remove a.example")["finished_messages"],
         0
+    );
+}
+
+#[test]
+fn a_slip_neither_purges_a_former_customers_mail_nor_shortens_a_month_to_a_minute() {
+    let operator = Operator::at("slips", "");
+    operator.write("lifetime = \"2m\"");
+    for command in [
+        "domain set a.example --lifetime 1m",
+        "domain add b.example --primary 127.0.0.1:9 --lifetime 59m",
+        "plan add short --price 5EUR --lifetime 1m",
+        "domain apply FILE",
+    ] {
+        operator.says(command, 5, "for a month, write 30d");
+        operator.says(&format!("{command} --yes"), 0, "");
+    }
+    operator.says("domain apply FILE", 0, "Nothing to change");
+    operator.says("domain set a.example --lifetime 1h", 0, "changed");
+
+    assert_eq!(operator.answer_for("joe"), "250");
+    let id = operator.json("mail list")["id"]
+        .as_str()
+        .expect("an id")
+        .to_owned();
+    for command in [
+        format!("mail discard {id} --queued"),
+        format!("mail bounce {id} --queued"),
+        "domain cancel a.example".to_owned(),
+    ] {
+        operator.says(&command, 5, "1 message");
+    }
+    operator.says("domain cancel a.example --yes", 0, "cancelled");
+    operator.set_clock(2 * DAY_MS);
+    let is_retired = (0..600).any(|_| {
+        sleep(Duration::from_millis(100));
+        text(&operator.run("domain show a.example").stderr).contains("is retired")
+    });
+    assert!(is_retired, "{}", operator.json("domain show a.example"));
+    operator.says(&format!("mail purge {id}"), 5, "1 message");
+    operator.says("domain remove a.example", 5, "1 message");
+    for words in ["domain resume a.example", "domain erase a.example"] {
+        operator.says("domain add a.example --primary 127.0.0.1:9", 5, words);
+    }
+    assert_eq!(
+        operator.json("mail list --finished --domain a.example")["id"],
+        id
     );
 }

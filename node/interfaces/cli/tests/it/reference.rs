@@ -347,6 +347,9 @@ fn occasion(kind: EventKind) -> (&'static str, &'static str) {
         EventKind::ServerChangeCancelled => provider("That change was cancelled."),
         EventKind::ServerChanged => provider("That change has taken effect."),
         EventKind::ColleagueJoined => provider("A customer's colleague has used an invitation."),
+        EventKind::TokensEnded => {
+            provider("A password reset has ended a token that sends or fetches mail.")
+        }
         EventKind::IssuerChosen => provider("Single sign-on was turned on."),
         EventKind::IssuerRemoved => provider("Single sign-on was turned off."),
         EventKind::IssuerFailed => provider("Single sign-on fails its daily check."),

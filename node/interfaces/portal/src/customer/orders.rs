@@ -20,6 +20,7 @@ struct Page {
     frame: Frame,
     name: String,
     record: TxtRecord,
+    waits: bool,
     problem: String,
 }
 
@@ -29,7 +30,7 @@ pub(crate) async fn show(
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
     match order(&portal, &who, &name)? {
-        Some(order) => page(&who, &order, String::new()),
+        Some(order) => page(&portal, &who, &order, String::new()),
         None => Ok(next_step(&who.domain(&portal, &name)?.name)),
     }
 }
@@ -43,7 +44,10 @@ pub(crate) async fn check(
         return Ok(next_step(&who.domain(&portal, &name)?.name));
     };
     if let Err(why) = proof::check(&portal.cluster, &order).await {
-        return page(&who, &order, why);
+        return page(&portal, &who, &order, why);
+    }
+    if proof::awaits_former_mail(&portal.cluster.view(), &order.name)? {
+        return page(&portal, &who, &order, String::new());
     }
     proof::accept(&portal.cluster, &who.person(), &order).await?;
     Ok(next_step(&order.name))
@@ -60,11 +64,17 @@ fn next_step(domain: &Domain) -> Response {
     Redirect::to(&format!("/d/{domain}/dns")).into_response()
 }
 
-fn page(who: &SignedIn, order: &Order, problem: String) -> Result<Response, Problem> {
+fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    order: &Order,
+    problem: String,
+) -> Result<Response, Problem> {
     render(&Page {
         frame: Frame::new(who, "", ""),
         name: order.name.to_unicode().into_owned(),
         record: proof::record(order),
+        waits: proof::awaits_former_mail(&portal.cluster.view(), &order.name)?,
         problem,
     })
 }

@@ -6,7 +6,7 @@ use holdfast_ledger::{Command, Order, PolicyChange, Refusal, level, query};
 use holdfast_mail::Domain;
 
 use super::consequences;
-use super::contract::orders;
+use super::contract::{orders, retired};
 use super::explain::{BY_MX, primary_text};
 use super::lifetime::{Scope, Shortened};
 use super::names::{checked_primary, parse};
@@ -61,9 +61,6 @@ pub fn set<'a>(
             let order = orders::change(cluster, person, order, change).await?;
             return Ok(Changed::Order(Box::new(order)));
         }
-        if !change.must_be_new && !change.must_exist {
-            super::contract::retired::refuse_import(cluster, &domain)?;
-        }
         let known = query::domain(&cluster.view(), &domain)?;
         let subscribe = plans::subscription(&cluster.view(), &domain, &change)?;
         let typed = match change.primary.as_str() {
@@ -108,8 +105,9 @@ pub fn set<'a>(
             let domain = domain.clone();
             commands.push(Command::NoteFirstPrimary { domain });
         }
-        if change.must_be_new && !change.dry_run {
-            super::contract::retired::purge_before_reuse(cluster, person, &domain).await?;
+        // The plan has waited for the newest state.
+        if !change.must_exist {
+            retired::refuse_reuse(&cluster.view(), &domain, !change.must_be_new)?;
         }
         let consequences = consequences::of_domain(cluster, &domain, &commands).await?;
         let change = SettingsChange {

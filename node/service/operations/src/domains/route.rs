@@ -38,14 +38,28 @@ impl RouteChange {
         *self == Self::default()
     }
 
+    /// `has_new_host`: the primary changes to another host together with the route.
+    ///
     /// # Errors
     /// The settings contradict each other.
-    pub fn applied_to(self, old: Route) -> Result<Route, Refusal> {
+    pub fn applied_to(self, old: Route, has_new_host: bool) -> Result<Route, Refusal> {
+        let by_mx = self.by_mx.unwrap_or(old.by_mx);
+        // A secret belongs to the host for which it was given.
+        let kept_login = old.login.filter(|_| !has_new_host && by_mx == old.by_mx);
+        let has_pin = self.key.unwrap_or(old.key).is_some();
+        let tls = match (self.tls, &self.login) {
+            (Some(tls), _) => tls,
+            // A pinned key identifies the server, whoever has signed its certificate.
+            (None, Some(Some(_))) if has_pin && old.tls != RouteTls::Verified => RouteTls::Required,
+            // Only the server that it was chosen for inherits `required`.
+            (None, Some(Some(_))) if old.tls.is_optional() || has_new_host => RouteTls::Verified,
+            (None, _) => old.tls,
+        };
         let new = Route {
-            by_mx: self.by_mx.unwrap_or(old.by_mx),
+            by_mx,
             lmtp: self.lmtp.unwrap_or(old.lmtp),
-            tls: self.tls.unwrap_or(old.tls),
-            login: self.login.unwrap_or(old.login),
+            tls,
+            login: self.login.unwrap_or(kept_login),
             private: self.private.unwrap_or(old.private),
             key: self.key.unwrap_or(old.key),
             client_info: self.client_info.unwrap_or(old.client_info),
@@ -111,13 +125,8 @@ pub(super) struct Planned {
 impl Plan<'_> {
     /// Plans against the newest state. A dry run takes the state that this node has.
     pub(super) async fn make(self, cluster: &Cluster, dry_run: bool) -> Result<Planned, Error> {
-        let by_mx = self.primary.as_ref().map(|(_, by_mx)| *by_mx);
-        let was_by_mx = query::route(&cluster.view(), self.domain)?.by_mx;
-        let names_route = !self.route.is_empty() || by_mx.is_some_and(|it| it != was_by_mx);
-        if !dry_run && (names_route || self.must_be_new) {
+        if !dry_run && (self.primary.is_some() || !self.route.is_empty()) {
             catch_up(cluster).await?;
-        } else if !dry_run && self.primary.is_some() {
-            cluster.read_barrier().await;
         }
         self.against(&cluster.view())
     }
@@ -151,7 +160,11 @@ impl Plan<'_> {
                 *how = ClientInfo::Auto;
             }
         }
-        let route = self.route.applied_to(old.clone())?;
+        let hosts = self.primary.as_ref().zip(record.as_ref());
+        let has_new_host = hosts.is_some_and(|((new, by_mx), old)| {
+            !by_mx && !new.host.eq_ignore_ascii_case(&old.primary.host)
+        });
+        let route = self.route.applied_to(old.clone(), has_new_host)?;
         // RFC 2033 section 5: LMTP "MUST NOT be used on TCP port 25".
         if has_route_change && route.lmtp && port == PORT {
             return Err(Error::wrong(format!(
@@ -241,9 +254,52 @@ mod tests {
     }
 
     #[test]
+    fn a_login_ends_with_its_host_and_a_new_one_needs_a_verified_server() {
+        let state = state(level::NEWEST);
+        assert_eq!(
+            plan(&state, 25, RouteChange::default()).unwrap().new.login,
+            None
+        );
+        let old = query::route(&state.kv, &domain("a.example")).unwrap();
+        let kept = |change: RouteChange| {
+            change
+                .applied_to(old.clone(), false)
+                .unwrap()
+                .login
+                .is_some()
+        };
+        assert!(kept(RouteChange::default()));
+        assert!(!kept(RouteChange {
+            by_mx: Some(true),
+            ..RouteChange::default()
+        }));
+
+        let login = RouteChange {
+            login: Some(old.login.clone()),
+            ..RouteChange::default()
+        };
+        let pinned = RouteChange {
+            key: Some(Some([1; 32])),
+            ..login.clone()
+        };
+        for (change, before, has_new_host, tls) in [
+            (&login, Route::default(), false, RouteTls::Verified),
+            (&login, old.clone(), true, RouteTls::Verified),
+            (&login, old.clone(), false, RouteTls::Required),
+            (&pinned, Route::default(), false, RouteTls::Required),
+        ] {
+            assert_eq!(
+                change.clone().applied_to(before, has_new_host).unwrap().tls,
+                tls
+            );
+        }
+    }
+
+    #[test]
     fn a_route_that_cannot_be_keeps_the_old_primary() {
         let in_clear = RouteChange {
             tls: Some(RouteTls::Opportunistic),
+            login: Some(Some(("us".to_owned(), "new".to_owned()))),
             ..RouteChange::default()
         };
         let lmtp = RouteChange {

@@ -114,7 +114,7 @@ impl Summary {
             suspended: order.suspended,
             cancelled: None,
             created_at: order.ordered_at,
-            state: DomainState::of_order(order),
+            state: DomainState::of_order(view, order)?,
             open: Counts::default(),
             stage: Stage::Ordered(proof::record(order)),
         })
@@ -192,7 +192,7 @@ impl Listing {
                 .iter()
                 .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
             {
-                if has_plan(&order.terms.plan) && has_state(&DomainState::of_order(order)) {
+                if has_plan(&order.terms.plan) && has_state(&DomainState::of_order(view, order)?) {
                     found.insert(order.name.to_string(), Summary::of_order(view, order)?);
                 }
             }

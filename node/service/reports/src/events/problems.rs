@@ -72,7 +72,10 @@ impl Topic {
                 Bound::Notices => kinds::NOTICES_LIMITED,
             }),
             // An operator or a billing system has caused these, and needs no event.
-            Kind::Unproven(_) | Kind::Cancelled(_) | Kind::Suspended => return None,
+            Kind::Unproven(_)
+            | Kind::AwaitsFormerMail(_)
+            | Kind::Cancelled(_)
+            | Kind::Suspended => return None,
             // Every new primary begins so. If its check fails, that is the event.
             Kind::PrimaryUnchecked => return None,
             // Other events report these: those of the cluster, of expired mail and of the queue.

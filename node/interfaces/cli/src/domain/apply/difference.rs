@@ -16,7 +16,7 @@ use crate::client::{self, Client};
 use crate::domain::change::{Subscription, of_plans, send, undo_options};
 use crate::domain::file::entry::Entry;
 use crate::domain::route::{self, Route, RouteChange};
-use crate::domain::shortened::former_lifetime;
+use crate::domain::shortened::{check_unit, former_lifetime};
 use crate::domain::{flags, or_none, pickup_acl, recipients};
 use crate::failure::{Exit, Failure};
 use crate::output;
@@ -36,6 +36,7 @@ pub(crate) struct Change {
 pub(crate) struct Allowed {
     pub(crate) expire_now: bool,
     pub(crate) confirm_removal: bool,
+    pub(crate) short_lifetime: bool,
 }
 
 #[derive(Debug)]
@@ -127,6 +128,11 @@ impl Difference {
         }
         let subscription = changed_subscription(&entry.subscription, before);
         let changed = changed_settings(&entry.settings, before);
+        let new_lifetime = entry
+            .settings
+            .hold_ms
+            .filter(|ms| before.policy.is_none_or(|it| it.hold_ms != Some(*ms)));
+        check_unit(failed, new_lifetime, self.allowed.short_lifetime)?;
         let ends_grace = self.allowed.expire_now && before.shortened.is_some();
         let mut request = DomainSetRequest {
             name: entry.name.to_string(),
@@ -202,14 +208,26 @@ impl Difference {
             ..ShownRoute::default()
         });
         let mut asked = entry.route.clone();
-        if asked.secret_file.is_none() && asked.login.as_ref() == Some(&old.user) {
+        let host = |primary: &str| {
+            primary
+                .rsplit_once(':')
+                .map_or(primary, |(host, _)| host)
+                .to_owned()
+        };
+        let mut primaries = self.changes.iter().filter(|it| it.key == "primary");
+        let has_new_host =
+            primaries.any(|it| it.before.as_deref().map(host) != Some(host(&it.after)));
+        if asked.secret_file.is_none() && asked.login.as_ref() == Some(&old.user) && !has_new_host {
             // The login is unchanged, so the cluster keeps its secret.
             asked.login = None;
         }
         if asked.secret_file.is_none() && asked.login.is_some() {
-            return Err(Failure::new(failed, "the login is new, and has no secret")
-                .exit(Exit::Usage)
-                .fix("write the secret into a file, and add: secret_file = \"FILE\""));
+            return Err(Failure::new(
+                failed,
+                "the login is new or for a new primary, and has no secret",
+            )
+            .exit(Exit::Usage)
+            .fix("write the secret into a file, and add: secret_file = \"FILE\""));
         }
         let request = route::request(&entry.name.to_string(), &asked, failed)?;
         let primary = known.map(|known| &known.primary[..]);

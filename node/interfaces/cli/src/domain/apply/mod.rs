@@ -53,6 +53,9 @@ pub(crate) struct Apply {
     /// would lose mail
     #[arg(long)]
     confirm_removal: bool,
+    /// Confirm a new lifetime below one hour
+    #[arg(long)]
+    yes: bool,
 }
 
 pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Result<(), Failure> {
@@ -90,6 +93,7 @@ async fn apply_file(
     let allowed = Allowed {
         expire_now: asked.expire_now,
         confirm_removal: asked.confirm_removal,
+        short_lifetime: asked.yes,
     };
     let differences = compare(&client, entries, &mut known, allowed).await?;
     let mut done = Concurrent::new(differences.into_iter().map(|difference| {

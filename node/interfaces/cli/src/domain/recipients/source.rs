@@ -60,7 +60,7 @@ pub(crate) struct Source {
     /// LDAP without TLS
     #[arg(long, requires = "private")]
     plain: bool,
-    /// Treat its answers as the complete list, even if they hint at more pages; other names get 550
+    /// Treat its answers as the complete list, even if they hint at more pages; other names are unlisted
     #[arg(long, requires = "url")]
     whole: bool,
     /// Fetch the list now
@@ -88,8 +88,14 @@ pub(crate) async fn run(
             source: source(&asked, &failed)?,
         };
         let before = client::answer(&failed, client.domain_get(client::by_name(&domain))).await;
-        let is_first = before.is_ok_and(|it| it.source.is_none());
+        let is_first = before.as_ref().is_ok_and(|it| it.source.is_none());
+        let had_secret = before.is_ok_and(|it| it.source.is_some_and(|source| source.has_secret));
         let set = client::answer(&failed, client.source_set(request)).await?;
+        if had_secret && set.source.as_ref().is_some_and(|it| !it.has_secret) {
+            eprintln!(
+                "The secret of the former source is deleted. If this one needs a secret, add --secret-file."
+            );
+        }
         // A changed source has no result yet.
         let is_new = |it: &wire::Source| it.fetched_at_ms == 0 && it.error.is_empty();
         if !is_first && set.source.as_ref().is_some_and(is_new) {

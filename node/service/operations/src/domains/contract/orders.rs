@@ -6,7 +6,7 @@ use holdfast_ledger::{
     Command, Order, PolicyChange, REFERENCE_BYTES_MAX, Refusal, Terms, level, query,
 };
 
-use super::{proof, retired};
+use super::proof;
 use crate::domains::change::Change;
 use crate::domains::names::{checked_primary, parse};
 use crate::domains::recipient_source::change::NewSource;
@@ -54,7 +54,7 @@ pub fn place<'a>(
             );
             return Err(Error::from(Refusal::DomainExists).with(Fix::Advice(fix)));
         }
-        retired::purge_before_reuse(cluster, person, &domain).await?;
+        let waits = proof::awaits_former_mail(&cluster.view(), &domain)?;
         for command in [
             Command::EndOrder {
                 domain: domain.clone(),
@@ -67,11 +67,15 @@ pub fn place<'a>(
                 terms,
                 source,
             },
-            Command::ProveOrder { domain, code },
         ] {
             person.propose(cluster, command).await?;
         }
-        Ok(())
+        if waits {
+            return Ok(());
+        }
+        person
+            .execute(cluster, Command::ProveOrder { domain, code })
+            .await
     })
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, KvError, KvRead, ORDER_TIME, Order, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, ORDER_TIME, Order, Refusal, level, query};
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::ascii;
@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::retired;
 use crate::domains::awaited::{self, Awaited, CHECKER};
+use crate::domains::state::{Audience, Kind};
 use crate::{Error, Person};
 
 const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
@@ -45,9 +46,23 @@ pub fn record_of(domain: &Domain, code: &str) -> TxtRecord {
     }
 }
 
+/// Whether the order cannot become a domain yet, because that would purge a former customer's mail.
+pub fn awaits_former_mail(view: &dyn KvRead, name: &Domain) -> Result<bool, KvError> {
+    Ok(retired::kept_messages(view, name)? > 0)
+}
+
 /// Turns a proven order into a domain.
 pub async fn accept(cluster: &Cluster, person: &Person, order: &Order) -> Result<(), Error> {
-    retired::purge_before_reuse(cluster, person, &order.name).await?;
+    cluster.read_barrier().await;
+    if awaits_former_mail(&cluster.view(), &order.name)? {
+        let kind = Kind::AwaitsFormerMail(record(order));
+        let fix = kind.fix(&order.name, Audience::Operator);
+        let why =
+            "the order waits until the mail that is kept for the name's former customer has ended";
+        return Err(Error::from(Refusal::NotProven)
+            .reworded(why.to_owned())
+            .operator_fix(fix));
+    }
     let command = Command::ProveOrder {
         domain: order.name.clone(),
         code: order.code.clone(),
@@ -96,6 +111,10 @@ impl Awaited for Order {
     }
 
     async fn check(self, cluster: &Cluster) {
+        // Such an order does not expire either.
+        if !awaits_former_mail(&cluster.view(), &self.name).is_ok_and(|waits| !waits) {
+            return;
+        }
         let is_old = cluster.time().since(self.ordered_at) >= ORDER_TIME
             && cluster.level() >= level::CUSTOMER_LIFE;
         let checker = Person::service(CHECKER, cluster);

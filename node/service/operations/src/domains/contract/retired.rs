@@ -6,8 +6,9 @@
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, Retired};
-use holdfast_ledger::{Command, Refusal, Reply, SWEEP_FINISHED_MAX, State};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, State};
 use holdfast_mail::Domain;
+use holdfast_mail::readable::count;
 use tokio::time::Instant;
 
 use super::removal;
@@ -26,7 +27,7 @@ pub fn explain(cluster: &Cluster, name: &str, error: Error) -> Error {
         Ok(Some(retired)) if error.reason == Some(Refusal::UnknownDomain) => {
             let since = retired.since.minute();
             let why = format!(
-                "{name} is retired: its cancellation ended at {since}. New mail is rejected, and its finished mail is still kept"
+                "{name} is retired: its cancellation ended at {since}. No new mail is accepted, and its finished mail is still kept"
             );
             let fix = format!(
                 "see that mail: `holdfast mail list --domain {name} --finished`. Bring the domain back: `holdfast domain \
@@ -91,34 +92,27 @@ pub async fn purge_or_remove(
     Ok(messages)
 }
 
-/// Fails if the name is retired. An import can run unattended, and adding the name would purge its finished mail.
-pub(crate) fn refuse_import(cluster: &Cluster, name: &Domain) -> Result<(), Error> {
-    if query::retired(&cluster.view(), name)?.is_none() {
+/// The finished messages of the name's former customer. Adding the name would purge them.
+pub fn kept_messages(view: &dyn KvRead, name: &Domain) -> Result<u64, KvError> {
+    query::retired(view, name)?.map_or(Ok(0), |retired| retired.messages(view, &State::FINISHED))
+}
+
+/// Fails if a former customer's mail is kept under the name. An import can run unattended, so it brings no retired name
+/// back at all.
+pub(crate) fn refuse_reuse(view: &dyn KvRead, name: &Domain, is_import: bool) -> Result<(), Error> {
+    let messages = kept_messages(view, name)?;
+    if messages == 0 && !(is_import && query::retired(view, name)?.is_some()) {
         return Ok(());
     }
     let why = format!(
-        "{name} is retired after its cancellation, and adding it would purge its finished mail"
+        "{name} is retired after its cancellation, and still has {} of its former customer",
+        count(messages, "finished message")
     );
     let fix = format!(
-        "leave it out. Or bring it back: `holdfast domain resume {name}`. Or purge it: `holdfast domain remove {name}`"
+        "for the same customer: `holdfast domain resume {name}`. For another one, wait until that mail has ended, or \
+         delete it: `holdfast domain erase {name}`"
     );
-    Err(Error::exists(why).operator_fix(fix))
-}
-
-/// Prepares for adding a domain with this name. Adding it purges a retired domain of the same name in one log entry,
-/// which all other mail waits for. So a retired domain with much mail is purged here first, in parts.
-pub(crate) async fn purge_before_reuse(
-    cluster: &Cluster,
-    person: &Person,
-    domain: &Domain,
-) -> Result<(), Error> {
-    let Some(retired) = query::retired(&cluster.view(), domain)? else {
-        return Ok(());
-    };
-    if retired.messages(&cluster.view(), &State::FINISHED)? > SWEEP_FINISHED_MAX as u64 {
-        purge(cluster, person, retired.name).await?;
-    }
-    Ok(())
+    Err(Error::conflict(why).unchanged().operator_fix(fix))
 }
 
 /// Purges in several commands, of which only the first is in the audit.

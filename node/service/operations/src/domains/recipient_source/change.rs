@@ -81,6 +81,7 @@ pub struct SourceView {
     /// The source without its secret, its client certificate, and the paths of HTTPS URLs.
     pub source: Source,
     pub has_client_certificate: bool,
+    pub has_secret: bool,
     pub fetched_at: Option<Timestamp>,
     /// Why the list is not up to date.
     pub error: Option<String>,
@@ -97,6 +98,7 @@ impl SourceView {
                 ..source.clone()
             },
             has_client_certificate: !source.client_certificate.is_empty(),
+            has_secret: !source.secret.is_empty(),
             fetched_at: None,
             error: None,
         }

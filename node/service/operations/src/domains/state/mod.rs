@@ -187,7 +187,7 @@ impl<'a> States<'a> {
                 state.add(Some(change.asked_at), kind);
             }
         } else if let Some(order) = query::order(view, domain)? {
-            state = DomainState::of_order(&order);
+            state = DomainState::of_order(view, &order)?;
         }
         if let Some(Pause { since, until, .. }) = policy.pause() {
             state.add(Some(since), Kind::Paused { until });
@@ -377,13 +377,18 @@ impl<'a> States<'a> {
 
 impl DomainState {
     /// The state of an order. It ignores the mail that other customers have sent to the ordered name.
-    pub fn of_order(order: &Order) -> Self {
+    pub fn of_order(view: &dyn KvRead, order: &Order) -> Result<Self, KvError> {
         let mut state = Self::default();
-        state.add(Some(order.ordered_at), Kind::Unproven(proof::record(order)));
+        let kind = if proof::awaits_former_mail(view, &order.name)? {
+            Kind::AwaitsFormerMail
+        } else {
+            Kind::Unproven
+        };
+        state.add(Some(order.ordered_at), kind(proof::record(order)));
         if order.suspended.is_some() {
             state.add(order.suspended, Kind::Suspended);
         }
-        state
+        Ok(state)
     }
 
     fn add(&mut self, since: Option<Timestamp>, kind: Kind) {

@@ -56,6 +56,8 @@ pub enum Kind {
     NotAccepting(Obstacle),
     /// The domain is only ordered. Its DNS must have this record.
     Unproven(TxtRecord),
+    /// An order for a name whose former customer's mail is still kept.
+    AwaitsFormerMail(TxtRecord),
     /// The domain was cancelled at this time.
     Cancelled(Timestamp),
     Suspended,
@@ -208,7 +210,7 @@ impl Kind {
     pub(super) fn rank(&self) -> usize {
         match self {
             Self::NotAccepting(_) => 0,
-            Self::Unproven(_) => 1,
+            Self::Unproven(_) | Self::AwaitsFormerMail(_) => 1,
             Self::Cancelled(_) => 2,
             Self::Suspended => 3,
             Self::Unprotected { .. } => 4,
@@ -286,6 +288,10 @@ impl Kind {
                 format!("No new mail is accepted, because {why}. Senders try again.")
             }
             Self::Unproven(_) => "The domain is not protected: its DNS does not prove yet who owns it.".to_owned(),
+            Self::AwaitsFormerMail(_) => {
+                "The domain is not protected: its order waits until the mail that is kept for a former customer of this \
+                 name has ended.".to_owned()
+            }
             Self::Cancelled(at) => {
 return Sentence::from("The domain is cancelled, and accepts no new mail. What is not delivered by ")
                     + at.plus(CANCELLATION_TIME)
@@ -403,7 +409,14 @@ return Sentence::from("The domain is cancelled, and accepts no new mail. What is
             Self::RefusesNodes { demand, .. } => {
                 return advice(&demand_fix(*demand, &name, audience));
             }
-            Self::Unproven(record) => return format!("Add this line to its zone: {record}"),
+            Self::AwaitsFormerMail(record) if audience == Audience::Operator => {
+                return format!(
+                    "Wait, or delete that mail: holdfast mail purge --domain {domain} --finished. The zone needs this line: {record}"
+                );
+            }
+            Self::Unproven(record) | Self::AwaitsFormerMail(record) => {
+                return format!("Add this line to its zone: {record}");
+            }
             Self::PrimaryUnchecked => {
                 return "It is checked automatically, usually within a minute.".to_owned();
             }
