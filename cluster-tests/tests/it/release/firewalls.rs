@@ -117,7 +117,7 @@ fn incoming_port_25_is_closed(servers: &[Server], mailbox: &Mailbox) {
             all.find_map(|mail| Some(mail.text.split_once(words)?.1.to_owned()))
         })
     };
-    enter(any, "holdfast notify add oncall@example.net");
+    enter(any, "holdfast notify add oncall@example.net --all");
     let code = mail_with("Your code: ");
     let code = code.split_whitespace().next().expect("a code");
     enter(
@@ -125,7 +125,15 @@ fn incoming_port_25_is_closed(servers: &[Server], mailbox: &Mailbox) {
         &format!("holdfast notify confirm oncall@example.net {code}"),
     );
 
-    servers.iter().for_each(|it| it.close_port(25));
+    // A drain does not wait for the failure to last.
+    servers[1..].iter().for_each(|it| it.close_port(25));
+    let said = package::said(&any.run("holdfast node drain mx1"));
+    assert!(
+        said.contains("no other node accepts mail from senders (mx2, mx3)"),
+        "{said}"
+    );
+
+    servers[0].close_port(25);
     assert_all_begin(&inbound_findings(any), 3, "fault");
     assert!(
         enter(any, "holdfast status").starts_with("Healthy"),

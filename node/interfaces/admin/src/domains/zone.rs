@@ -6,6 +6,7 @@ use holdfast_operations::Error;
 use holdfast_operations::domains::check::zone::Advice;
 use holdfast_operations::domains::names;
 use holdfast_operations::domains::setup::restored;
+use holdfast_operations::maintenance::name_use::{NameUse, Zones};
 
 use crate::Call;
 use crate::members::find_node;
@@ -57,8 +58,13 @@ pub(crate) fn finding_to_wire((finding, nodes): (Finding, Vec<String>)) -> wire:
 pub(crate) async fn name_use(call: &Call, node: &str) -> Result<wire::NameUse, Error> {
     let cluster = call.cluster()?;
     let id = find_node(&cluster, node)?;
-    let member = cluster.members().into_iter().find(|member| member.id == id);
-    let member = member.ok_or_else(|| Error::not_found(format!("{node} has left")))?;
-    let found = crate::members::name_use::find(&cluster, &member).await;
-    found.map_err(Error::from)
+    let found = NameUse::find(&cluster, id, Zones::LookedUp).await?;
+    Ok(wire::NameUse {
+        smtp_name: found.smtp_name,
+        is_taken_over: found.is_taken_over,
+        domains: found.domains,
+        alone: found.alone,
+        first_alone: found.first_alone,
+        unknown: found.unknown,
+    })
 }

@@ -2,7 +2,6 @@
 
 pub(crate) mod drain;
 pub mod missing_data;
-pub(crate) mod name_use;
 pub(crate) mod progress;
 pub(crate) mod replace;
 pub(crate) mod rotation;

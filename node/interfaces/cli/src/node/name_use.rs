@@ -1,11 +1,12 @@
 //! Tells an operator which domains have a node in their MX records, before the node stops or leaves.
 
-use holdfast_admin_proto::{NameUse, NodeRequest};
+use holdfast_admin_proto::{self as wire, NodeRequest};
+use holdfast_operations::maintenance::name_use::NameUse;
 
 use crate::client::{self, Client};
 use crate::failure::Exit;
+use crate::output;
 use crate::output::progress::on_stderr;
-use crate::output::{self, count};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Absence {
@@ -20,7 +21,7 @@ pub(crate) async fn warn(client: &mut Client, node: &str, absence: Absence) {
         dry_run: true,
     });
     match client::answer("", asked).await {
-        Ok(found) => lines(&found, absence)
+        Ok(found) => lines(&from_wire(found), absence)
             .iter()
             .for_each(|line| on_stderr(&output::plain(line))),
         // The caller's own request reports an unknown node.
@@ -32,34 +33,21 @@ pub(crate) async fn warn(client: &mut Client, node: &str, absence: Absence) {
     }
 }
 
+fn from_wire(found: wire::NameUse) -> NameUse {
+    NameUse {
+        smtp_name: found.smtp_name,
+        is_taken_over: found.is_taken_over,
+        domains: found.domains,
+        alone: found.alone,
+        first_alone: found.first_alone,
+        unknown: found.unknown,
+    }
+}
+
 fn lines(found: &NameUse, absence: Absence) -> Vec<String> {
     let name = &found.smtp_name;
-    if found.is_taken_over {
-        return vec![format!(
-            "another node has the name {name} too; its A and AAAA records must point to that node"
-        )];
-    }
-    let mut lines = Vec::new();
-    if found.domains > 0 {
-        let domains = count(found.domains, "domain");
-        lines.push(format!("the MX records of {domains} lead to {name}"));
-    }
-    if found.alone > 0 {
-        let more = found.alone > found.first_alone.len() as u64;
-        lines.push(format!(
-            "warning: without it, no node accepts mail for {}: {}{}",
-            count(found.alone, "domain"),
-            found.first_alone.join(", "),
-            if more { ", …" } else { "" }
-        ));
-    }
-    if found.unknown > 0 {
-        lines.push(format!(
-            "warning: the DNS did not say in time whether {name} is in the MX records of {}",
-            count(found.unknown, "domain")
-        ));
-    }
-    if absence == Absence::ForGood && !lines.is_empty() {
+    let mut lines = found.lines();
+    if absence == Absence::ForGood && !lines.is_empty() && !found.is_taken_over {
         lines.push(format!(
             "to keep those records valid, let a new node take the name over: smtp.name = \"{name}\", and its addresses \
              in the DNS. Keep the old addresses as long as {name} resolves to them"

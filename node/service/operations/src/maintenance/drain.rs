@@ -11,6 +11,7 @@ use holdfast_mail::readable::count;
 use holdfast_mail::{Advised, NodeId, mutant};
 use tokio::time::{Instant, sleep};
 
+use crate::readiness::inbound;
 use crate::{Error, Kind, Person};
 
 pub const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -33,7 +34,11 @@ pub fn dry_run(
         Ok(match (drained, is_drained) {
             (true, _) => {
                 may_begin(cluster, node)?;
-                would_drain(cluster, node, &cluster.fresh_reports(Some(node)).await)?
+                let (reports, unreachable) = tokio::join!(
+                    cluster.fresh_reports(Some(node)),
+                    inbound::unreachable_now(cluster, node)
+                );
+                would_drain(cluster, node, &reports, &unreachable)?
             }
             (false, false) => format!("{name} is not drained"),
             (false, true) => format!("{name} would accept mail again, and its share of the work"),
@@ -85,7 +90,7 @@ fn conflict(why: Advised) -> Error {
 /// As [`dry_run`], by the nodes' last self-tests. This is for a page, which must not wait for new ones.
 pub async fn preview(cluster: &Cluster, node: NodeId) -> Result<String, Error> {
     may_begin(cluster, node)?;
-    would_drain(cluster, node, &cluster.reports().await)
+    would_drain(cluster, node, &cluster.reports().await, &[])
 }
 
 /// Checks again that the cluster can do without a node that has handed over its work, which can take minutes.
@@ -113,7 +118,12 @@ fn may_begin(cluster: &Cluster, node: NodeId) -> Result<(), Error> {
 }
 
 /// What draining the node would do. An error says why the cluster cannot do without it.
-fn would_drain(cluster: &Cluster, node: NodeId, reports: &[NodeReport]) -> Result<String, Error> {
+fn would_drain(
+    cluster: &Cluster,
+    node: NodeId,
+    reports: &[NodeReport],
+    unreachable: &[NodeId],
+) -> Result<String, Error> {
     let name = name_of(cluster, node);
     let judged: Vec<_> = Fitness::without(reports, node).collect();
     let own = judged.iter().find(|(report, _)| report.member.id == node);
@@ -135,6 +145,18 @@ fn would_drain(cluster: &Cluster, node: NodeId, reports: &[NodeReport]) -> Resul
         brief: Some(refusal.why.clone()),
         ..conflict(refusal)
     })?;
+    // A node that accepts no mail itself takes nothing away from senders.
+    let mut accepting = cluster.note_reports(reports);
+    accepting.retain(|it| !unreachable.contains(&it.id));
+    if matches!(&accepting[..], [only] if only.id == node) {
+        let others = members.iter().filter(|it| it.id != node);
+        let why = format!(
+            "no other node accepts mail from senders ({}), so without {name} the cluster would accept none",
+            Vec::from_iter(others.map(|it| it.name.as_str())).join(", ")
+        );
+        let fix = "see in `holdfast doctor --cluster` why the other nodes accept no mail, and fix that first";
+        return Err(Error::conflict(why).unchanged().operator_fix(fix));
+    }
     // Check that the other nodes have all mail. For a node that does not answer, stopping it takes no copy away.
     if own.is_some_and(Fitness::answers) {
         membership::may_spare(cluster, reports, node).map_err(conflict)?;

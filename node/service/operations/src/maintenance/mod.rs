@@ -1,6 +1,7 @@
 //! Work on the cluster itself: draining a node, the settings that all nodes share, and the rehearsal of a restore.
 
 pub mod drain;
+pub mod name_use;
 pub(crate) mod rehearsal;
 pub mod shared_settings;
 

@@ -18,12 +18,13 @@ use holdfast_mail::{Domain, MessageId};
 use holdfast_operations::accounts::change::{self, Change};
 use holdfast_operations::domains::names;
 use holdfast_operations::mail_action::{self, Selection};
+use holdfast_operations::maintenance::name_use::{NameUse, Zones};
 use holdfast_operations::maintenance::{drain, find_node};
 use holdfast_operations::self_service::DomainActor;
 use holdfast_operations::{Error, Person};
 use holdfast_reports::trace::message_id;
 
-use super::page::{Answer, Frame, Refusal, encoded, render};
+use super::page::{Answer, Frame, Refusal, encoded, render, sentence};
 use super::session::{Posted, SignedIn};
 use super::{Console, domain_page, nodes};
 use crate::web::Fields;
@@ -231,7 +232,14 @@ pub(super) async fn ask(
     let node = find_node(&console.cluster, &name)?;
     let plan = drain::dry_run(&console.cluster, node, true).await;
     let (status, lines) = match plan.map_err(Refusal::from) {
-        Ok(plan) => (StatusCode::OK, vec![format!("{plan}.")]),
+        Ok(plan) => {
+            let name_use = NameUse::find(&console.cluster, node, Zones::LookedUp).await?;
+            let lines = name_use.lines().into_iter().map(|it| sentence(&it));
+            (
+                StatusCode::OK,
+                [format!("{plan}.")].into_iter().chain(lines).collect(),
+            )
+        }
         Err(refusal) => (refusal.status, refusal.lines),
     };
     let page = render(&DrainQuestion {

@@ -10,6 +10,7 @@ use holdfast_cluster::now;
 use holdfast_mail::{NodeId, Sentence, Timestamp};
 use holdfast_operations::Error;
 use holdfast_operations::maintenance::drain;
+use holdfast_operations::maintenance::name_use::{NameUse, Zones};
 use holdfast_reports::faults::node::faults;
 use holdfast_reports::{BlockedAt, NodeStatus, plain, status};
 
@@ -110,7 +111,19 @@ async fn maintenance(console: &Console, node: &NodeStatus) -> Result<(bool, Stri
     let advice = match (node.reachable, node.drained) {
         (false, false) => "Drain the node only if it should accept no mail when it returns.",
         (false, true) => "The node is drained. Undrain it when it runs again.",
-        (true, false) => "The cluster can do without this node now. Drain it before you stop it.",
+        (true, false) => {
+            let name_use = NameUse::find(&console.cluster, id, Zones::Stored).await?;
+            if let Some(warning) = name_use.last_node_warning() {
+                return Ok((
+                    false,
+                    format!(
+                        "The quorum does not need this node now. {}",
+                        sentence(&warning)
+                    ),
+                ));
+            }
+            "The cluster can do without this node now. Drain it before you stop it."
+        }
         (true, true) => {
             let (progress, is_done) = drain::progress(&console.cluster, id).await?;
             let advice = if is_done {

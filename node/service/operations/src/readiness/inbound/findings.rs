@@ -1,13 +1,13 @@
 //! Has each node's port 25 checked now, for `doctor --cluster`.
 
 use futures::future::join_all;
+use holdfast_cluster_proto::InboundResult;
 use holdfast_cluster_proto::inbound_result::Reachability;
-use holdfast_cluster_proto::{InboundRequest, InboundResult};
 use holdfast_context::Cluster;
 use holdfast_ledger::{Member, Primary};
 use holdfast_smtp::PORT;
 
-use super::{CheckInbound, check_own_port, verdict};
+use super::check_port;
 use crate::readiness::Finding;
 use crate::readiness::Subject::Inbound;
 
@@ -21,23 +21,8 @@ pub(in crate::readiness) async fn check(
 ) -> Vec<Finding> {
     let witness = server.filter(|it| it.port == PORT);
     let witness = witness.map_or("", |it| &it.host);
-    let of_member = async |member: Member| {
-        let result = if member.id == cluster.me().id {
-            check_own_port(cluster, witness).await
-        } else {
-            let asked = InboundRequest {
-                envelope: None,
-                witness: witness.to_owned(),
-            };
-            let result = cluster
-                .ask_unless_silent::<CheckInbound>(member.id, asked)
-                .await;
-            result.unwrap_or_else(|_| {
-                verdict::untested("the node does not answer, or its version is too old")
-            })
-        };
-        finding(&member, &result)
-    };
+    let of_member =
+        async |member: Member| finding(&member, &check_port(cluster, member.id, witness).await);
     join_all(cluster.members().into_iter().map(of_member)).await
 }
 

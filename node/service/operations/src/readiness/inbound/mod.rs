@@ -7,7 +7,7 @@
 //! | `verdict.rs` | judges the trials of all other nodes, and says when a failure has lasted |
 //! | `findings.rs` | the lines of `doctor --cluster` |
 //!
-//! The result only goes into the node's status. It changes neither votes nor deliveries, and no sender is turned away.
+//! The result goes into the node's status, and a drain asks for it. It changes neither votes nor deliveries, and no sender is turned away.
 
 mod findings;
 mod trial;
@@ -15,7 +15,9 @@ mod verdict;
 
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::{BoxFuture, join_all};
+use futures::stream::FuturesUnordered;
 use holdfast_cluster::PeerRequest;
 use holdfast_cluster_proto::inbound_result::Reachability;
 use holdfast_cluster_proto::{Envelope, GreetingRequest, InboundRequest, InboundResult};
@@ -25,10 +27,11 @@ use holdfast_ledger::Member;
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_system::ticker::Ticker;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::setup;
+use crate::domains::check::in_service;
 pub(super) use findings::check;
 use trial::ReadGreeting;
 use verdict::PortHistory;
@@ -39,6 +42,9 @@ const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(120);
 
 /// Also the wait for the first check, in which the links open.
 const POLL_EVERY: Duration = Duration::from_secs(10);
+
+/// How long a command waits for the checks. It covers a node and a witness whose firewalls drop the packets.
+const COMMAND_WAIT_MAX: Duration = Duration::from_secs(20);
 
 struct CheckInbound;
 
@@ -82,6 +88,42 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
             }
         };
         stop.run_until_cancelled(checking).await;
+    })
+}
+
+/// The nodes whose port the others fail to reach now. Their status says so only once the failure has lasted. The search
+/// ends at the first node, besides `leaving`, that senders may reach.
+pub(crate) fn unreachable_now(cluster: &Cluster, leaving: NodeId) -> BoxFuture<'_, Vec<NodeId>> {
+    Box::pin(async move {
+        let mut unreachable = Vec::new();
+        let search = async {
+            let check = async |it: Member| (it.id, check_port(cluster, it.id, "").await);
+            let mut checks =
+                FuturesUnordered::from_iter(in_service(cluster).await.into_iter().map(check));
+            while let Some((node, result)) = checks.next().await {
+                if result.reachability() == Reachability::Unreachable {
+                    unreachable.push(node);
+                } else if node != leaving {
+                    break;
+                }
+            }
+        };
+        let _is_late = timeout(COMMAND_WAIT_MAX, search).await;
+        unreachable
+    })
+}
+
+async fn check_port(cluster: &Cluster, node: NodeId, witness: &str) -> InboundResult {
+    if node == cluster.me().id {
+        return check_own_port(cluster, witness).await;
+    }
+    let asked = InboundRequest {
+        envelope: None,
+        witness: witness.to_owned(),
+    };
+    let result = cluster.ask_unless_silent::<CheckInbound>(node, asked).await;
+    result.unwrap_or_else(|_| {
+        verdict::untested("the node does not answer, or its version is too old")
     })
 }
 

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt, stream};
-use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, Member, query};
-use holdfast_mail::Domain;
+use holdfast_mail::readable::count;
+use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
 use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::Error;
 
 /// The most concurrent DNS queries, and how long an operator waits for all of them.
 const LOOK_UPS_MAX: usize = 64;
@@ -22,17 +24,95 @@ const RESOLVER_TIME_MAX: Duration = Duration::from_secs(2);
 const PAGE: usize = 1024;
 const NAMED_MAX: usize = 20;
 
-/// Counts the domains whose MX records name `node`. Without a DNS answer in time, the last stored check counts.
-pub(crate) async fn find(cluster: &Cluster, node: &Member) -> Result<wire::NameUse, KvError> {
-    let mut found = wire::NameUse {
+#[derive(Clone, Debug, Default)]
+pub struct NameUse {
+    pub smtp_name: String,
+    /// Another node that accepts mail has the same name. Nothing is counted then.
+    pub is_taken_over: bool,
+    pub domains: u64,
+    /// The domains that list no other node that accepts mail, and the first of them.
+    pub alone: u64,
+    pub first_alone: Vec<String>,
+    /// The domains whose MX records are not known.
+    pub unknown: u64,
+}
+
+/// Where the MX records come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Zones {
+    /// The DNS. Without an answer in time, the last stored check counts.
+    LookedUp,
+    /// The last stored checks. This is for a page, which must not wait for the DNS.
+    Stored,
+}
+
+impl NameUse {
+    /// Counts the domains whose MX records name `node`.
+    pub fn find(
+        cluster: &Cluster,
+        node: NodeId,
+        zones: Zones,
+    ) -> BoxFuture<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            let member = cluster
+                .members()
+                .into_iter()
+                .find(|member| member.id == node);
+            let member = member.ok_or_else(|| Error::not_found("the node has left"))?;
+            Ok(find(cluster, &member, zones).await?)
+        })
+    }
+
+    /// Names the domains that would lose their last node.
+    pub fn last_node_warning(&self) -> Option<String> {
+        let more = self.alone > self.first_alone.len() as u64;
+        (self.alone > 0).then(|| {
+            format!(
+                "without it, no node accepts mail for {}: {}{}",
+                count(self.alone, "domain"),
+                self.first_alone.join(", "),
+                if more { ", …" } else { "" }
+            )
+        })
+    }
+
+    pub fn lines(&self) -> Vec<String> {
+        let name = &self.smtp_name;
+        if self.is_taken_over {
+            return vec![format!(
+                "another node has the name {name} too; its A and AAAA records must point to that node"
+            )];
+        }
+        let mut lines = Vec::new();
+        if self.domains > 0 {
+            lines.push(format!(
+                "the MX records of {} lead to {name}",
+                count(self.domains, "domain")
+            ));
+        }
+        lines.extend(
+            self.last_node_warning()
+                .map(|text| format!("warning: {text}")),
+        );
+        if self.unknown > 0 {
+            lines.push(format!(
+                "warning: the DNS did not say in time whether {name} is in the MX records of {}",
+                count(self.unknown, "domain")
+            ));
+        }
+        lines
+    }
+}
+
+async fn find(cluster: &Cluster, node: &Member, zones: Zones) -> Result<NameUse, KvError> {
+    let mut found = NameUse {
         smtp_name: name_of(node),
-        ..wire::NameUse::default()
+        ..NameUse::default()
     };
     let resolver = cluster.resolver();
-    let (others, has_dns) = tokio::join!(
-        holdfast_operations::domains::check::in_service(cluster),
-        resolver.answers(RESOLVER_TIME_MAX)
-    );
+    let (others, has_dns) = tokio::join!(crate::domains::check::in_service(cluster), async {
+        zones == Zones::LookedUp && resolver.answers(RESOLVER_TIME_MAX).await
+    });
     let others: Vec<Member> = others.into_iter().filter(|it| it.id != node.id).collect();
     found.is_taken_over = (others.iter()).any(|other| name_of(other) == found.smtp_name);
     if found.is_taken_over {
