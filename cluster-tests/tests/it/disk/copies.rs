@@ -140,7 +140,7 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
         let copy = sandbox.folder().expect("a folder").join("copy");
         sandbox.must("n1", &["snapshot", "save", &copy.to_string_lossy()]);
 
-        sandbox.must("n1", &["mail", "discard", "--on-hold", &given_up]);
+        sandbox.must("n1", &["mail", "discard", "--on-hold", &given_up, "--yes"]);
         let (_, checked) = text(&sandbox, &["status", "--check-bodies"]);
         assert!(
             checked.contains(&returns) && !checked.contains(&given_up),

@@ -194,8 +194,32 @@ fn a_copy_of_a_running_cluster_is_restored_elsewhere_and_a_damaged_one_is_not() 
         let refused = sandbox.ask("n3", &["snapshot", "inspect", damaged]);
         assert_eq!(refused.status.code(), Some(3), "{refused:?}");
 
-        // Without the others, a node may lack some of their data. So its copy must not look complete.
+        // While the other two work, neither the stopped node's data nor the backup starts a twin.
         sandbox.kill("n1");
+        let stopped = sandbox.node("n1").config.clone();
+        must(&stopped, &["cluster", "recover", "inspect"]);
+        let empty = folder.join("empty.toml");
+        let text = fs::read_to_string(&stopped).expect("its file");
+        fs::write(
+            &empty,
+            text.replace("data_dir = \"n1\"", "data_dir = \"empty\""),
+        )
+        .expect("a file");
+        for (file, command) in [
+            (&stopped, &["cluster", "recover", "start"][..]),
+            (&stopped, &["cluster", "recover", "start", "--dry-run"]),
+            (&empty, &["snapshot", "restore", copy]),
+        ] {
+            let refused = offline(file, command);
+            let is_told = String::from_utf8_lossy(&refused.stderr).contains("still has a quorum");
+            assert!(is_told && refused.status.code() == Some(5), "{refused:?}");
+        }
+        assert_eq!(
+            must(&empty, &["snapshot", "restore", copy, "--rehearsal"])["rehearsal"],
+            true
+        );
+
+        // Without the others, a node may lack some of their data. So its copy must not look complete.
         sandbox.kill("n2");
         let other = folder.join("other");
         wait_for("the refusal of a copy", || {

@@ -79,7 +79,7 @@ pub(super) fn miss_mail(stage: &mut Stage) {
     // An earlier page may have bounced mail of the same sender.
     let dropped = stage.must(&["status"])["finished"]["dropped"].as_u64();
     let dropped = dropped.expect("a number") + 2;
-    stage.must(&["domain", "set", DOMAIN, "--lifetime", "10m"]);
+    stage.must(&["domain", "set", DOMAIN, "--lifetime", "10m", "--yes"]);
     hold_mail(stage);
     stage.post(&stage.member());
     let missed = wait_for("missed mail", || {
@@ -127,7 +127,7 @@ pub(super) fn nothing_is_missed(stage: &mut Stage) {
 pub(super) fn shorten_the_lifetime(stage: &mut Stage) {
     stage.must(&["domain", "set", DOMAIN, "--lifetime", "30d"]);
     hold_mail(stage);
-    stage.must(&["domain", "set", DOMAIN, "--lifetime", "10m"]);
+    stage.must(&["domain", "set", DOMAIN, "--lifetime", "10m", "--yes"]);
     let series = format!("holdfast_grace_messages{{domain=\"{DOMAIN}\"}} 1.0");
     stage.wait_for_the_alert("lifetime_shortened", &series);
     pass(&stage.sandbox, "11m");

@@ -65,10 +65,16 @@ pub(crate) async fn run(
             deliver,
         } => {
             let merged = data.read(failed).and_then(|stopped| {
-                let merged = stopped.merge(&with, deliver);
+                let merged = stopped
+                    .purpose()
+                    .and_then(|purpose| Ok((purpose, stopped.merge(&with, deliver)?)));
                 merged.map_err(|error| not_done(failed, &error))
             });
-            let merged = data.restore_owner(merged)?;
+            let (purpose, merged) = data.restore_owner(merged)?;
+            if purpose == Purpose::Recovery {
+                let checked = merged.refuse_twin(&data.options()).await;
+                checked.map_err(|error| not_done(failed, &error))?;
+            }
             if output.is_json() {
                 let mut value = merged_json(&merged);
                 value["dry_run"] = true.into();
@@ -242,7 +248,8 @@ pub(crate) fn report(
         ))?;
     }
     output.line(
-        "The new cluster knows no nodes, tokens and operators of the old one. To add nodes: holdfast cluster invite",
+        "The new cluster knows no nodes, operator identities and operator tokens of the old one. Accounts and their \
+         tokens are as in its data. To add nodes: holdfast cluster invite",
     )?;
     if restored.keeps_certificate {
         output.line(

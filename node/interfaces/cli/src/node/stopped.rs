@@ -125,6 +125,13 @@ pub(crate) fn not_done(failed: &str, error: &OfflineError) -> Failure {
         ),
         // Their texts say what to do.
         OfflineError::NotEmpty(_) | OfflineError::Further { .. } => (Exit::Refused, None),
+        OfflineError::OldClusterWorks(_) => (
+            Exit::Refused,
+            Some(
+                "to bring this machine back, start its node, or replace it: holdfast node replace. To test a backup, \
+                 restore it with --rehearsal. To give up the old cluster, stop all its nodes first",
+            ),
+        ),
         OfflineError::OtherCluster(_) => (
             Exit::Refused,
             Some(

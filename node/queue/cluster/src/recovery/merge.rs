@@ -145,7 +145,10 @@ pub(super) fn merge(
 /// Whether the available nodes are a majority of the voters. During a joint change they must be a majority of both
 /// sets. Other members do not count, because entries are committed without them. If the voters are unknown, the
 /// answer is no.
-fn is_majority(membership: Option<&wire::Membership>, available: &BTreeSet<String>) -> bool {
+pub(super) fn is_majority(
+    membership: Option<&wire::Membership>,
+    available: &BTreeSet<String>,
+) -> bool {
     let Some(membership) = membership else {
         return false;
     };

@@ -11,12 +11,14 @@
 //!   members of the old one are removed, and queued and refused mail is put on hold. The rows become the state after
 //!   one entry of a new log. The index of this entry is higher than all of the old log, so mail keeps its order and no
 //!   node id is used twice. The identity is written last.
+//! - No cluster is founded while the old one works (`old_members.rs`), except for a rehearsal.
 //! - The founding node remembers the old cluster (`former.rs`), and reports its nodes if they call.
 
 pub mod copy;
 pub(crate) mod former;
 mod merge;
 pub mod offline;
+mod old_members;
 mod restore;
 #[cfg(test)]
 mod tests;

@@ -49,6 +49,10 @@ pub enum OfflineError {
          Begin on {node}, with a copy of this node, because the newer entries may be committed"
     )]
     Further { node: String, term: u64, index: u64 },
+    #[error(
+        "the old cluster still has a quorum (answers from {0}). A second one would deliver the same mail again; nothing was changed"
+    )]
+    OldClusterWorks(String),
     #[error("a log entry cannot be read: {0}; nothing was changed")]
     Entry(String),
 }

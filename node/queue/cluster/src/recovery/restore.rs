@@ -66,6 +66,9 @@ pub fn restore<'a>(
             &options.member.name,
             keep_queued,
         )?;
+        if purpose == Purpose::Recovery {
+            merged.refuse_twin(options).await?;
+        }
         let (mut identity, bootstrap) = found(&options.member)?;
         let Command::Bootstrap {
             ca_certificate,
@@ -166,7 +169,7 @@ pub fn must_be_empty(dir: &Path) -> Result<(), OfflineError> {
     Ok(())
 }
 
-fn tls(error: impl std::fmt::Display) -> OfflineError {
+pub(super) fn tls(error: impl std::fmt::Display) -> OfflineError {
     StartError::Tls(error.to_string()).into()
 }
 

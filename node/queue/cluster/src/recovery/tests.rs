@@ -109,11 +109,22 @@ fn copy_by(
         position: 0,
         at: now(),
     };
+    let Ok((
+        _,
+        Command::Bootstrap {
+            ca_certificate,
+            ca_key,
+            ..
+        },
+    )) = crate::found(&member(1))
+    else {
+        panic!("no authority");
+    };
     let mut commands = vec![
         Command::Bootstrap {
             cluster_id: [cluster; 16],
-            ca_certificate: vec![1],
-            ca_key: vec![1],
+            ca_certificate,
+            ca_key,
             first: member(1),
             level: level::NEWEST,
         },
