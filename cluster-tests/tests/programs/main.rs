@@ -1,6 +1,7 @@
 //! Holdfast with the programs that its customers have: Postfix, Exim, rspamd, HAProxy and Unbound, as Debian ships them.
 //! Each test starts them with files and ports of its own.
 
+mod backlog;
 mod balancer;
 mod deferred_queue;
 mod exchangers;

@@ -114,6 +114,9 @@ impl Attempt {
         if offer.job.entry.doubts > 0 {
             connection.avoid_chunking();
         }
+        if offer.job.was_offered {
+            connection.avoid_one_flight();
+        }
         let mut attempt = Self::default();
         let (sent, results) = with_added_fields(envelope);
         while !left.is_empty() {

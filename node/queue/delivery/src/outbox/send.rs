@@ -383,6 +383,8 @@ async fn offer(
         recipients: vec![0],
         only_ask: false,
     };
+    // Nothing here remembers that a session ended without a reply to this mail.
+    connection.avoid_one_flight();
     let outcome = if content.is_some() {
         connection
             .deliver(clearance, mail, &mut content.clone())

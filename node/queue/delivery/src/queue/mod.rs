@@ -108,6 +108,8 @@ struct MessageState {
     later: Option<Instant>,
     /// Attempts by this node under this lease.
     attempts: u32,
+    /// See [`Job::was_offered`].
+    was_offered: bool,
     /// How many of these attempts were interrupted, and whether the last one was.
     interruptions: u32,
     is_interrupted: bool,
@@ -141,6 +143,8 @@ pub(super) struct Job {
     pub(super) rcpts: Vec<RecipientKeys>,
     /// Earlier attempts, by any node.
     pub(super) attempts: u32,
+    /// An attempt under this lease has ended, even one that does not count.
+    pub(super) was_offered: bool,
 }
 
 /// What comes after an attempt, for its recipients.
@@ -257,6 +261,7 @@ impl Queue {
         if !admitted.now.is_empty() {
             self.next = Some(Job {
                 attempts: entry.attempts.max(known.attempts),
+                was_offered: known.was_offered,
                 entry,
                 rcpts: admitted.now,
             });
@@ -374,6 +379,7 @@ impl Queue {
             return;
         };
         known.is_flushed = false;
+        known.was_offered = true;
         self.under_way.remove(&(began, seq));
         self.mailboxes.end(&rcpts, began, now);
         known.is_interrupted = progress.tries_max.is_some();

@@ -271,3 +271,14 @@ fn a_redelivered_recipient_does_not_wait_for_the_retry_of_another() {
     delivery.redeliver(1, &[ANN, BOB]);
     delivery.begin(1, &[ANN, BOB]);
 }
+
+#[test]
+fn a_message_that_a_closed_session_gives_back_is_next_and_known_as_offered() {
+    let mut delivery = Delivery::with_mail(&[(1, &[1]), (1, &[1])]);
+    let first = delivery.take().expect("a message");
+    assert!(!first.was_offered);
+    (delivery.state).finished(first.entry.seq, &Progress::default(), delivery.now);
+    delivery.record(&first, &[], After::GoOn);
+    let again = delivery.take().expect("a message");
+    assert!(again.entry.seq == first.entry.seq && again.was_offered);
+}

@@ -53,6 +53,7 @@ pub(crate) fn job(recipients: u32) -> Job {
         entry,
         rcpts,
         attempts: 0,
+        was_offered: false,
     }
 }
 

@@ -1,6 +1,6 @@
 //! How a session ends, and what that means for the message that is being sent.
 
-use holdfast_mail::answer::{Stage, Subject, is_about_the_session};
+use holdfast_mail::answer::{Stage, Subject};
 use holdfast_mail::mutant;
 
 use super::reply::{REPLY_BYTES_MAX, REPLY_LINE_BYTES_MAX, Reply};
@@ -95,11 +95,7 @@ impl Session {
     /// The primary ends the session with its answer to a command. That is no outage if the answer is about a mailbox, a
     /// message or a rate limit.
     pub(super) fn closed_by_primary(&mut self, answered: Awaited, reply: &Reply) {
-        // The session has reached its limit of messages. A new one takes this message at once.
-        let is_full = self.mails > 1
-            && matches!(answered, Awaited::Rset | Awaited::Mail)
-            && is_about_the_session(&reply.lines.join(" "));
-        if let Some(mut transaction) = self.transaction.take_if(|_| !is_full) {
+        if let Some(mut transaction) = self.transaction.take() {
             transaction.sent = false;
             let stage = match answered {
                 Awaited::Rcpt(at) => {
@@ -143,6 +139,14 @@ impl Session {
         if self.phase == Phase::Quitting {
             self.phase = Phase::Closed(Closed::Quit);
             return;
+        }
+        // After one flight: a primary that closes without an answer to MAIL has hardly read the content. A silent one
+        // may still be working on it.
+        if let Some(transaction) = &mut self.transaction
+            && why == Loss::Disconnected
+            && self.awaited.contains(&Awaited::Mail)
+        {
+            transaction.sent = false;
         }
         let awaited = self.wait().map(|wait| wait.timeout);
         self.fail(Closed::Lost { awaited, why });

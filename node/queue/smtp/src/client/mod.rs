@@ -22,6 +22,7 @@ mod closing;
 mod command;
 mod content;
 mod extensions;
+mod mail_limit;
 mod obstacle;
 mod one_flight;
 mod opening;
@@ -69,6 +70,8 @@ pub struct Options {
     pub proxy: Option<ProxyHeader>,
     /// The client that the messages of this session came from, if the primary is to be told with XCLIENT.
     pub xclient: Option<Xclient>,
+    /// The primary has opened the connection (ATRN), so no other session can follow this one.
+    pub is_reversed: bool,
 }
 
 impl Options {
@@ -80,6 +83,7 @@ impl Options {
             protocol: Protocol::Smtp,
             proxy: None,
             xclient: None,
+            is_reversed: false,
         }
     }
 }
@@ -149,12 +153,13 @@ pub struct Session {
     outcome: Option<SmtpResult>,
     /// The primary still has an old transaction open, so RSET comes first.
     needs_rset: bool,
-    /// `quit` was called, or MAILMAX is reached.
+    /// `quit` was called, or the limit of messages is reached.
     leaving: bool,
     /// The next reply began before everything was written, so it cannot be the answer to the end of a message.
     premature: bool,
     /// See [`Self::is_chunk_unconfirmed`].
     chunk_unconfirmed: bool,
+    has_chunk_worked: bool,
     /// The last messages in a row that the primary has accepted after BDAT.
     chunks_accepted: u32,
     /// Transactions begun in this session.
@@ -251,6 +256,7 @@ impl Session {
             leaving: false,
             premature: false,
             chunk_unconfirmed: false,
+            has_chunk_worked: false,
             chunks_accepted: 0,
             mails: 0,
             wait_number: 0,
@@ -337,8 +343,8 @@ impl Session {
         matches!(self.phase, Phase::Closed(Closed::Lost { .. }))
     }
 
-    /// Whether BDAT was sent, and no reply has shown that the primary understands it. If that is so after the result of
-    /// the message, the primary should get DATA in the next sessions.
+    /// Whether BDAT was sent, and no reply in this session has shown that the primary understands it. If that is so after
+    /// the result of the message, the primary should get DATA in the next sessions.
     pub fn is_chunk_unconfirmed(&self) -> bool {
         self.chunk_unconfirmed
     }
@@ -513,10 +519,11 @@ impl Session {
 impl Session {
     fn answer(&mut self, reply: &Reply) {
         self.wait_number += 1;
-        // After one flight, this reply shows that the primary is there. It has understood BDAT before.
-        self.chunk_unconfirmed &= self.awaited.front() != Some(&Awaited::Mail);
         if self.chunk_unconfirmed && reply.is_about_syntax() {
             return self.chunk_refused(reply);
+        }
+        if self.reports_mail_limit(reply) {
+            return self.mail_limit_reported(reply);
         }
         let Some(awaited) = self.awaited.pop_front() else {
             return self.answer_unasked(reply);

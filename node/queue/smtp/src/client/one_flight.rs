@@ -17,6 +17,12 @@ const ACCEPTED_IN_A_ROW: u32 = 3;
 const BYTES_MAX: u64 = 256 << 10;
 
 impl Session {
+    /// Sends the next message in two steps. A message that one flight has left without a reply must not get another
+    /// one: if the primary does accept it, each flight would make a copy.
+    pub fn avoid_one_flight(&mut self) {
+        self.chunks_accepted = 0;
+    }
+
     /// Whether only the content decides if the message goes in one flight.
     pub(super) fn may_use_one_flight(&self, transaction: &Transaction) -> bool {
         let envelope = &transaction.mail.envelope;

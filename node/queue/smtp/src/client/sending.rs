@@ -1,6 +1,6 @@
 //! The steps of one message: MAIL, RCPT and DATA, the content, and the result.
 
-use holdfast_mail::answer::{Stage, is_about_the_session};
+use holdfast_mail::answer::Stage;
 
 use super::content::{Content, Framing};
 use super::reply::{Reply, Severity};
@@ -29,14 +29,6 @@ impl Session {
             _ if severity == Severity::Done => {
                 (transaction.mail_accepted, transaction.is_sender_accepted) = (true, true);
             }
-            // Some servers keep the session open and defer all further mail in it.
-            _ if severity == Severity::Later
-                && self.mails > 1
-                && is_about_the_session(&reply.lines.join(" ")) =>
-            {
-                transaction.is_tried = false;
-                return self.fail_busy(reply);
-            }
             _ => {
                 transaction.answer(Stage::Mail, reply);
                 self.unsent.clear();
@@ -59,6 +51,7 @@ impl Session {
         if let Some(transaction) = &mut self.transaction {
             let is_accepted = reply.severity() == Severity::Done && transaction.is_any_accepted();
             transaction.is_chunk_accepted = is_accepted && !transaction.data_open;
+            self.has_chunk_worked |= transaction.is_chunk_accepted;
             match at {
                 Some(at) => transaction.answer_one(at, reply),
                 None => transaction.answer(Stage::Content, reply),
@@ -200,7 +193,7 @@ impl Session {
         self.content = Some(if !transaction.data_open {
             let header = format!("BDAT {len} LAST\r\n");
             self.out.extend_from_slice(header.as_bytes());
-            self.chunk_unconfirmed = true;
+            self.chunk_unconfirmed = !self.has_chunk_worked;
             Content::new(Framing::Chunk, len)
         } else if command::is_converted(&transaction.mail.envelope, &self.offered) {
             Content::in_seven_bits(len)
@@ -248,10 +241,7 @@ impl Session {
             self.outcome = Some(transaction.into_outcome(false, false));
         }
         self.phase = Phase::Idle;
-        self.leaving |= self
-            .offered
-            .mails_max
-            .is_some_and(|max| self.mails >= max.max(1));
+        self.leaving |= self.is_at_mail_limit();
         if self.leaving {
             self.send_quit();
         }

@@ -29,9 +29,9 @@ pub struct SmtpResult {
     pub connection_failed: bool,
     /// The primary was asked. False if its answer to EHLO was enough to decide.
     pub asked: bool,
-    /// The failure says nothing about the message, so a new session can send it. The cases: a reused session ended at
-    /// MAIL (many servers limit the messages in a session), a rate limit ended the session at MAIL, or the primary has
-    /// not understood BDAT.
+    /// The failure says nothing about the message, so a new session can send it. The cases: a reused session was
+    /// closed before the answer to MAIL, or has reached its limit of messages; a rate limit ended the session at MAIL;
+    /// or the primary has not understood BDAT.
     pub is_untried: bool,
     /// The primary has accepted MAIL.
     pub is_sender_accepted: bool,

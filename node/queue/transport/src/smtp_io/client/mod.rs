@@ -85,7 +85,10 @@ impl Connection {
         chunking_failures: Arc<ChunkingFailures>,
     ) -> BoxFuture<'_, Result<Self, Unavailable>> {
         Box::pin(async move {
-            let session = Session::new(Options::new(&dialing.helo, Tls::Never));
+            let session = Session::new(Options {
+                is_reversed: true,
+                ..Options::new(&dialing.helo, Tls::Never)
+            });
             let mut driver = Driver::new(session, dialing.opening_wait_max);
             let step = driver.drive(&mut *stream, &mut NoContent).await;
             Ok(Self {
@@ -98,6 +101,11 @@ impl Connection {
     /// Sends all further messages with DATA.
     pub fn avoid_chunking(&mut self) {
         self.driver.session.avoid_chunking();
+    }
+
+    /// See [`Session::avoid_one_flight`].
+    pub fn avoid_one_flight(&mut self) {
+        self.driver.session.avoid_one_flight();
     }
 
     /// Makes [`Self::quit`] send the connection to `return_to` instead of closing it.
@@ -369,6 +377,8 @@ impl Driver {
     async fn read_until(&mut self, stream: &mut dyn Duplex, deadline: Option<Instant>) {
         match until(deadline, stream.read(&mut self.input)).await {
             Some(Ok(count)) if count > 0 => self.session.receive(&self.input[..count]),
+            // The kernel has given up on a silent peer.
+            Some(Err(error)) if error.kind() == io::ErrorKind::TimedOut => self.session.timed_out(),
             Some(_) => self.session.disconnected(),
             None => self.session.timed_out(),
         }
