@@ -35,6 +35,8 @@ const BEFORE_OUTAGE: Duration = Duration::from_secs(3600);
 pub struct RealMail<'a> {
     view: &'a dyn KvRead,
     domain: &'a Domain,
+    /// When the last listed outage ended.
+    pub back_at: Option<Timestamp>,
     now: Timestamp,
     policy: Policy,
     log: AnswerLog,
@@ -87,9 +89,10 @@ impl<'a> RealMail<'a> {
         policy: Policy,
         now: Timestamp,
     ) -> Result<Self, KvError> {
-        let outages = query::outages(view, domain)?.into_iter();
-        let outages = outages.filter(|it| it.is_long(now) || mutant("restart-is-an-outage"));
-        let outages = outages.map(|outage| Backlog::Outage {
+        let mut outages = query::outages(view, domain)?;
+        outages.retain(|it| it.is_long(now) || mutant("restart-is-an-outage"));
+        let back_at = outages.iter().filter_map(|it| it.until).max();
+        let outages = outages.into_iter().map(|outage| Backlog::Outage {
             since: outage.since.minus(BEFORE_OUTAGE),
             until: outage.until.unwrap_or(now),
         });
@@ -97,6 +100,7 @@ impl<'a> RealMail<'a> {
             view,
             domain,
             now,
+            back_at,
             policy,
             log: query::answer_log(view, domain)?,
             outages: outages.collect(),

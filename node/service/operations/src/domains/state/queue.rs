@@ -91,8 +91,9 @@ impl States<'_> {
                     })
                 });
         }
+        // A moment without a connection starts nothing again, or a flapping primary would never be stalled.
         let quiet_since =
-            (health.last.max(policy.resumed_at)).max(reach.map(|it| it.since).unwrap_or_default());
+            (health.last.max(policy.resumed_at)).max(real_mail.back_at.unwrap_or_default());
         if now.since(quiet_since) >= STALLED_AFTER
             && health::leaves(policy) == Leaves::Delivered
             && let Some(stall) = stall::evidence(real_mail, now)?

@@ -379,3 +379,18 @@ fn a_stall_ends_with_accepted_mail_and_not_with_a_greeting() {
         .settle(NAME, AttemptStatus::Delivered, "250 ok");
     assert_eq!(leader.minutes(10), "server.back");
 }
+
+#[test]
+fn a_server_that_takes_no_mail_raises_its_alarms_although_it_flaps() {
+    for every in [1, 4, 7, 14] {
+        let mut leader = deferring("451 4.3.2 Internal server error", Proof::Proven, 4);
+        let events = Vec::from_iter((0..55).map(|minute| {
+            if minute % every == 0 {
+                leader.server(false).server(true);
+            }
+            leader.minutes(1)
+        }));
+        assert_eq!(events[..17].concat(), "delivery.stalled", "{every}");
+        assert_eq!(events[17..].concat(), "server.down", "{every}");
+    }
+}
