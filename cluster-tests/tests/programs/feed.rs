@@ -59,12 +59,45 @@ impl Hoster {
         let page = fs::read_to_string(page).expect("the page");
         let (_, section) = page.split_once("### Postfix").expect("the section");
         let recipe = section.split("\n\n").find(|it| it.starts_with("    "));
-        let mut shell = Command::new("sh");
-        shell.args(["-ec", recipe.expect("a recipe")]);
-        shell
+        let file = self.postfix.etc().join("feed.sh");
+        fs::write(&file, recipe.expect("a recipe")).expect("a file");
+        // The start of the crontab's line, with the environment that cron gives it.
+        let mut lines = page.lines();
+        let start = lines.find_map(|line| line.split_once("/etc/holdfast-feed.sh >"));
+        let command = format!("{}{}", start.expect("the line").0, file.display());
+        Command::new("/bin/sh")
+            .args(["-c", &command])
+            .env_clear()
+            .env("PATH", "/usr/bin:/bin")
             .env("MAIL_CONFIG", self.postfix.etc())
             .output()
             .expect("a shell")
+    }
+
+    fn exports_every_name_that_postfix_accepts(&self) {
+        let lines_with = |setting: &str, usual: &str| {
+            self.postfix.command("postconf", &[setting]);
+            let exported = String::from_utf8(self.export().stdout).expect("text");
+            self.postfix.command("postconf", &[usual]);
+            Vec::from_iter(exported.lines().map(|it| it.trim().to_owned()))
+        };
+        let usual = "virtual_mailbox_maps = hash:$config_directory/mailboxes";
+        let by_dovecot = lines_with("virtual_mailbox_maps =", usual);
+        assert!(
+            by_dovecot.contains(&"@shop.test".to_owned()),
+            "{by_dovecot:?}"
+        );
+        self.postfix
+            .write_table("canonical", "ann.lee@shop.test ann@shop.test\n");
+        let renamed = lines_with(
+            "canonical_maps = hash:$config_directory/canonical",
+            "canonical_maps =",
+        );
+        let has = |line: &str| renamed.iter().any(|it| it == line);
+        assert!(
+            has("ann.lee@shop.test") && !has("@shop.test"),
+            "{renamed:?}"
+        );
     }
 
     /// Returns the exit code, and all that cron would mail.
@@ -132,6 +165,7 @@ fn domains_and_recipients_follow_a_postfix_and_a_stale_list_loses_no_mail() {
         let hoster = Hoster { postfix, sandbox };
         assert!(!hoster.export().status.success(), "the tables are missing");
         hoster.set_tables("", "");
+        hoster.exports_every_name_that_postfix_accepts();
 
         let (_, planned) = hoster.sync(&["--dry-run"]);
         for line in [
