@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 300
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The disks of simulated hosts are in memory.
       options: --shm-size 8g
     steps:
@@ -34,7 +34,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 360
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # As in test.yml.
       options: --privileged --volume /dev:/dev --cgroupns host
     steps:
@@ -46,6 +46,9 @@ jobs:
           cache-on-failure: true
       # The soak asks git for the commit, and the checkout belongs to another user.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: ops/soak 0 /tmp/soak
       - uses: actions/upload-artifact@v6
         if: always()
@@ -58,7 +61,7 @@ jobs:
   advisories:
     runs-on: ubuntu-latest
     timeout-minutes: 30
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v6
       - uses: Swatinem/rust-cache@v2

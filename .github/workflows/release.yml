@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 120
     # A program that is built on Debian 12 runs on later versions too.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # As in test.yml.
       options: --privileged --volume /dev:/dev --cgroupns host
     steps:

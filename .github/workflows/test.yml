@@ -18,7 +18,7 @@ jobs:
   lint:
     runs-on: ubuntu-latest
     timeout-minutes: 45
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v6
       - run: rustup component add clippy rustfmt
@@ -34,7 +34,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make their own namespaces, loop disks and control groups. Without the host's /dev, the container
       # would not see the loop devices that the kernel adds.
       options: --privileged --volume /dev:/dev --cgroupns host
@@ -45,6 +45,9 @@ jobs:
           key: ${{ hashFiles('Cargo.toml', 'ops/set-up', 'ops/dev/rocksdb', 'ops/dev/crc32c.cc') }}
           cache-directories: ${{ env.XDG_CACHE_HOME }}/holdfast
           cache-on-failure: true
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: ops/test all --no-lints --ci
       - uses: actions/upload-artifact@v6
         if: always()

@@ -170,7 +170,7 @@ impl Load {
             Some((code, open)) => {
                 errand.deferrals += 1;
                 // After 421 the node closes the connection.
-                *session = Some(open).filter(|_| code != 421);
+                *session = (code != 421).then_some(open);
                 !(400..500).contains(&code)
             }
             None => false,

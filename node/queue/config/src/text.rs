@@ -6,7 +6,7 @@
 /// The number of the first line that is not Unicode.
 pub(super) fn decode(bytes: &[u8]) -> Result<String, usize> {
     let utf16 = |read: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks_exact(2).map(|pair| read([pair[0], pair[1]]));
+        let units = bytes.as_chunks().0.iter().copied().map(read);
         char::decode_utf16(units).collect::<Result<String, _>>()
     };
     match bytes {

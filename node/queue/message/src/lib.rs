@@ -3,9 +3,8 @@
 //! Pure: no runtime, clock or socket. Every message is untrusted, so time and memory are linear in its size, and
 //! nothing recurses without a limit.
 //!
-//! `structure.rs` finds the parts, for [`Summarizer`] and [`Message`] alike. `mail-parser` reads dates, base64,
-//! entities and rare charsets, but not the structure: it needs the whole message, has no limits, converts attached
-//! texts, and needs quadratic time for some fields.
+//! `structure.rs` finds the parts, for [`Summarizer`] and [`Message`] alike. `mail-parser` reads dates, entities and
+//! rare charsets, but not the structure: it needs the whole message.
 //!
 //! `header.rs` and `message.rs` decode what a person reads, with the decoders in `encoding/`. `html/` sanitizes HTML.
 //! `draft.rs` writes a message, and `answer.rs` prepares a reply or a forward. `verdict.rs` judges the From field.

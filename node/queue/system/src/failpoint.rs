@@ -29,7 +29,7 @@ pub fn reach(step: &str) {
     }
     let count_down = |left: u64| left.checked_sub(1);
     if before
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down)
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, count_down)
         .is_ok()
     {
         return;

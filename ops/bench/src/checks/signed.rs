@@ -5,9 +5,9 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use mail_auth::common::crypto::{RsaKey, Sha256};
-use mail_auth::common::headers::HeaderWriter;
+use mail_auth::crypto::{RsaKey, Sha256};
 use mail_auth::dkim::DkimSigner;
+use mail_auth::headers::HeaderWriter;
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject;
 
@@ -25,10 +25,6 @@ pub(crate) struct Signed {
 pub(crate) fn messages(count: usize) -> io::Result<(Vec<Signed>, String)> {
     let (key, public) = new_key()?;
     let record = format!("v=DKIM1; k=rsa; p={}", BASE64.encode(public));
-    let mut signer = DkimSigner::from_key(key)
-        .domain("example")
-        .selector("s1")
-        .headers(["From", "Subject"]);
     let sign = |number: usize| -> io::Result<Signed> {
         let domain = format!("sender{number}.example");
         let sender = format!("ann@{domain}");
@@ -36,7 +32,11 @@ pub(crate) fn messages(count: usize) -> io::Result<(Vec<Signed>, String)> {
             &format!("From: <{sender}>\r\nSubject: load\r\n"),
             MESSAGE_BYTES,
         );
-        signer.template.d = domain;
+        let key = RsaKey::<Sha256>::from_key_der(key.clone_key()).map_err(failed)?;
+        let signer = DkimSigner::from_key(key)
+            .domain(domain)
+            .selector("s1")
+            .headers(["From", "Subject"]);
         let signature = signer.sign(message.as_bytes()).map_err(failed)?;
         let data = signature.to_header() + &message + ".\r\n";
         Ok(Signed { sender, data })
@@ -46,7 +46,7 @@ pub(crate) fn messages(count: usize) -> io::Result<(Vec<Signed>, String)> {
 }
 
 /// A key of the usual length, and its public part in the form that OpenDKIM reads.
-fn new_key() -> io::Result<(RsaKey<Sha256>, Vec<u8>)> {
+fn new_key() -> io::Result<(PrivateKeyDer<'static>, Vec<u8>)> {
     let file = tempfile::NamedTempFile::new()?;
     let openssl = |arguments: &str| {
         run(Command::new("openssl")
@@ -56,7 +56,7 @@ fn new_key() -> io::Result<(RsaKey<Sha256>, Vec<u8>)> {
     openssl("genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048 -out")?;
     let public = openssl("pkey -pubout -outform DER -in")?;
     let secret = PrivateKeyDer::from_pem_file(file.path()).map_err(io::Error::other)?;
-    Ok((RsaKey::from_key_der(secret).map_err(failed)?, public))
+    Ok((secret, public))
 }
 
 fn failed(error: mail_auth::Error) -> io::Error {

@@ -90,7 +90,7 @@ pub(crate) fn past(text: &str) -> Result<Past, String> {
     }
     let moment = text.parse::<jiff::Timestamp>().ok().or_else(|| {
         let local = text.parse::<jiff::civil::DateTime>().ok()?;
-        let moment = local.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
+        let moment = local.to_zoned_datetime(jiff::tz::TimeZone::UTC).ok()?;
         Some(moment.timestamp())
     });
     if let Some(moment) = moment {

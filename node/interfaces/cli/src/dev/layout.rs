@@ -75,7 +75,7 @@ impl Plan {
             .collect();
         let nodes = smtp_ports
             .iter()
-            .zip(free.chunks_exact(OTHER_PORTS))
+            .zip(free.as_chunks::<OTHER_PORTS>().0)
             .enumerate()
             .map(|(at, (smtp_port, free))| NodePlan {
                 name: format!("n{}", at + 1),

@@ -150,7 +150,7 @@ impl BacklogPlacement {
     /// the near node may just have handed the domain back.
     pub(super) fn next_holder(&self, began: Instant, now: Instant) -> Option<NodeId> {
         if let Some(offer) = self.offer(now).filter(|_| self.has_withdrawn(now)) {
-            return Some(offer.far_node).filter(|_| !mutant("near-node-keeps-the-backlog"));
+            return (!mutant("near-node-keeps-the-backlog")).then_some(offer.far_node);
         }
         let is_confirmed = self.nearer.is_some_and(|(_, at)| at > began);
         self.nearer_node(now).filter(|_| is_confirmed)

@@ -1,9 +1,5 @@
 //! DKIM: signs an account's message if its only From address is in a domain of the account (RFC 6376, relaxed/relaxed).
 
-use aws_lc_rs::error::Unspecified;
-use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::rsa::KeyPair;
-use aws_lc_rs::signature::RSA_PKCS1_SHA256;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
@@ -11,14 +7,14 @@ use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::signing::PrivateKey;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
-use holdfast_mail::auth::canonical_body::{CanonicalBody, Form};
 use holdfast_mail::content::header_fields::{self, DECODED_BYTES_MAX};
 use holdfast_system::compute::{Busy, Pool};
-use mail_auth::common::crypto::Algorithm;
-use mail_auth::common::headers::HeaderWriter as _;
-use mail_auth::dkim::{Canonicalization, Signature};
-use memchr::memmem;
-use sha2::{Digest as _, Sha256};
+use mail_auth::crypto::{RsaKey, Sha256};
+use mail_auth::dkim::{DkimSigner, DkimSigningStream};
+use mail_auth::headers::HeaderWriter as _;
+use mail_auth::signer::Ready;
+use rustls_pki_types::PrivateKeyDer;
+use self_cell::self_cell;
 
 static SIGNING: Pool = Pool::new(2, 1_000);
 
@@ -77,20 +73,22 @@ pub fn sign<'a>(
     })
 }
 
-/// Reads a message in pieces. Only the signed fields stay in memory.
-///
-/// The signer of `mail-auth` hashes whitespace-only lines at the end of a body, which section 3.4.4 ignores. Other
-/// servers would reject such a message, so the body goes through [`CanonicalBody`].
+/// Reads a message in pieces. Only its header stays in memory.
 pub struct Signer {
     domain: Domain,
-    key: PrivateKey,
-    /// Names and values, in the order in which they are signed.
-    fields: Vec<(&'static str, Vec<u8>)>,
-    /// Bytes of the header section that were not read yet.
-    header_left: usize,
-    body: CanonicalBody,
-    hash: Sha256,
+    stream: Stream,
 }
+
+/// `None` once it is finished.
+type Unfinished<'a> = Option<DkimSigningStream<'a, RsaKey<Sha256>>>;
+
+self_cell!(
+    struct Stream {
+        owner: DkimSigner<RsaKey<Sha256>, Ready>,
+        #[not_covariant]
+        dependent: Unfinished,
+    }
+);
 
 impl Signer {
     /// `content` has at least the header section. The signer has read nothing yet.
@@ -105,30 +103,28 @@ impl Signer {
         let Some(domain) = account.domains.iter().find(|it| it.own_name() == author) else {
             return Ok(None);
         };
-        Ok(query::private_key(view, domain)?.map(|key| Self::new(author, key, content)))
+        let key = query::private_key(view, domain)?;
+        key.map(|key| Self::new(author, key, content)).transpose()
     }
 
-    fn new(domain: Domain, key: PrivateKey, content: &[u8]) -> Self {
-        let mut fields = Vec::new();
-        for name in FIELDS {
-            // Fields with one name are signed from the bottom up (section 5.4.2).
-            let values = values(content, name).unwrap_or_default().into_iter().rev();
-            fields.extend(values.map(|value| (name, [value, b"\r\n"].concat())));
-        }
-        Self {
-            domain,
-            key,
-            fields,
-            header_left: memmem::find(content, b"\r\n\r\n").map_or(content.len(), |at| at + 4),
-            body: CanonicalBody::new(Form::Relaxed),
-            hash: Sha256::new(),
-        }
+    fn new(domain: Domain, key: PrivateKey, content: &[u8]) -> Result<Self, NotSigned> {
+        let Ok(rsa) = RsaKey::from_key_der(PrivateKeyDer::Pkcs8(key.pkcs8.into())) else {
+            return Err(NotSigned::Key(domain));
+        };
+        let is_signed = |name: &&str| values(content, name).is_some_and(|it| !it.is_empty());
+        // From is oversigned, so an added From field breaks the signature (section 8.15).
+        let names = FIELDS.into_iter().filter(is_signed).chain(["From"]);
+        let signer = DkimSigner::from_key(rsa)
+            .domain(domain.as_str())
+            .selector(key.selector)
+            .headers(names);
+        let stream = Stream::new(signer, |signer| Some(signer.sign_streaming()));
+        Ok(Self { domain, stream })
     }
 
     pub fn read(&mut self, piece: &[u8]) {
-        let (header, body) = piece.split_at(self.header_left.min(piece.len()));
-        self.header_left -= header.len();
-        self.body.read(body, |part| self.hash.update(part));
+        self.stream
+            .with_dependent_mut(|_, stream| stream.as_mut().map(|it| it.write(piece)));
     }
 
     /// The `DKIM-Signature` field, with its line end.
@@ -137,42 +133,11 @@ impl Signer {
     }
 
     fn field(mut self) -> Result<String, NotSigned> {
-        self.body.finish(|part| self.hash.update(part));
-        // From is oversigned, so an added From field breaks the signature (section 8.15).
-        let names = self.fields.iter().map(|(name, _)| *name).chain(["From"]);
-        let mut signature = Signature {
-            v: 1,
-            a: Algorithm::RsaSha256,
-            d: self.domain.to_string(),
-            s: self.key.selector,
-            ch: Canonicalization::Relaxed,
-            cb: Canonicalization::Relaxed,
-            h: names.map(str::to_owned).collect(),
-            bh: self.hash.finalize().to_vec(),
-            ..Signature::default()
-        };
-        let mut signed = Vec::new();
-        let fields = self
-            .fields
-            .iter()
-            .map(|(name, value)| (name.as_bytes(), &value[..]));
-        signature.ch.canonicalize_headers(fields, &mut signed);
-        signature.write(&mut signed, false);
-        signature.b = rsa(&self.key.pkcs8, &signed).map_err(|_| NotSigned::Key(self.domain))?;
-        Ok(signature.to_header())
+        let signature = self
+            .stream
+            .with_dependent_mut(|_, stream| stream.take()?.finish().ok());
+        Ok(signature.ok_or(NotSigned::Key(self.domain))?.to_header())
     }
-}
-
-fn rsa(pkcs8: &[u8], text: &[u8]) -> Result<Vec<u8>, Unspecified> {
-    let key = KeyPair::from_pkcs8(pkcs8)?;
-    let mut signature = vec![0; key.public_modulus_len()];
-    key.sign(
-        &RSA_PKCS1_SHA256,
-        &SystemRandom::new(),
-        text,
-        &mut signature,
-    )?;
-    Ok(signature)
 }
 
 /// The values of the fields with this name, without their line ends. `None`: there are too many, or a name has blanks,
@@ -204,8 +169,9 @@ fn author(content: &[u8]) -> Option<Domain> {
 
 #[cfg(test)]
 mod tests {
+    use aws_lc_rs::digest::{SHA256, digest};
     use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
-    use aws_lc_rs::rsa::KeySize;
+    use aws_lc_rs::rsa::{KeyPair, KeySize};
     use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD as BASE64;
@@ -255,13 +221,14 @@ mod tests {
         let message = "Subject:  a\r\n\tb \r\nCc: 1\r\nCc: 2\r\nCc: 3\r\nCc: 4\r\nFrom: joe@example.org\r\n\r\n \
                        x \t y \r\n \r\nz\r\n\r\n \r\n"
             .as_bytes();
-        let body_hash = BASE64.encode(Sha256::digest(" x y\r\n\r\nz\r\n"));
+        let body_hash = BASE64.encode(digest(&SHA256, b" x y\r\n\r\nz\r\n"));
         for cut in 0..message.len() {
             let key = PrivateKey {
                 selector: "s".to_owned(),
                 pkcs8: pkcs8.as_ref().to_vec(),
             };
-            let mut signer = Signer::new(Domain::parse("example.org").unwrap(), key, message);
+            let mut signer =
+                Signer::new(Domain::parse("example.org").unwrap(), key, message).unwrap();
             signer.read(&message[..cut]);
             signer.read(&message[cut..]);
             let field = signer.field().unwrap();
@@ -289,8 +256,7 @@ mod tests {
             selector: "s".to_owned(),
             pkcs8: vec![1],
         };
-        let mut signer = Signer::new(Domain::parse("example.org").unwrap(), key, message);
-        signer.read(message);
-        assert!(matches!(signer.field(), Err(NotSigned::Key(_))));
+        let signer = Signer::new(Domain::parse("example.org").unwrap(), key, message);
+        assert!(matches!(signer, Err(NotSigned::Key(_))));
     }
 }

@@ -4,9 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdfast_fixtures::dns::{Zone, name_server};
 use holdfast_ledger::SenderCheck;
-use mail_auth::common::crypto::Ed25519Key;
-use mail_auth::common::headers::HeaderWriter;
+use mail_auth::crypto::Ed25519Key;
 use mail_auth::dkim::DkimSigner;
+use mail_auth::headers::HeaderWriter;
 
 use super::*;
 
@@ -112,8 +112,11 @@ async fn check_senders(wait_max: Duration) {
         let key = Ed25519Key::from_pkcs8_der(&secret).unwrap();
         let signer = DkimSigner::from_key(key).domain("a.example").selector("s");
         let signer = signer.headers(["From"]).body_length(true);
-        signer.sign(unsigned.as_bytes()).unwrap().to_header() + &unsigned
+        let content = unsigned.replace("hi", "h i");
+        signer.sign(content.as_bytes()).unwrap().to_header() + &content
     };
+    // `l=` counts the canonical body, which is shorter here than the one that is sent.
+    let with_length_and_blanks = with_length.replace("\nh i", "\nh     i");
     let of_a_part = format!("{with_length}a footer\r\n");
     let beside_silent = signature
         .to_header()
@@ -127,11 +130,8 @@ async fn check_senders(wait_max: Duration) {
         "From: \"ann@a.example\"",
     ]
     .map(|from| format!("{from}\r\n\r\nhi\r\n"));
-    let ninth = signature
-        .to_header()
-        .replace("d=a.example", "d=b.example")
-        .repeat(8)
-        + &signed;
+    let foreign_signature = signature.to_header().replace("d=a.example", "d=b.example");
+    let [ninth, twentieth] = [8, 19].map(|before| foreign_signature.repeat(before) + &signed);
     // These signatures are valid, and the first of each pair is just within a limit.
     let with_fields =
         |count: usize| "X-Pad: with some text to make it long\r\n".repeat(count - 3) + &signed;
@@ -205,6 +205,7 @@ async fn check_senders(wait_max: Duration) {
         // A signature that was not verified proves nothing either way.
         (mark, foreign, ann, &key_fails, "dnsfailed"),
         (refuse, foreign, ann, &with_length, "proven"),
+        (refuse, foreign, ann, &with_length_and_blanks, "proven"),
         (refuse, foreign, ann, &of_a_part, "unknown"),
         (refuse, foreign, ann, &repaired, "451 4.7.5"),
         // A name whose DNS is silent spoils no other check.
@@ -222,6 +223,7 @@ async fn check_senders(wait_max: Duration) {
         (refuse, foreign, "joe@b.example", &final_dot, "550 5.7.1"),
         (refuse, foreign, "joe@b.example", &no_address, "550 5.7.1"),
         (mark, foreign, ann, &ninth, "unknown"),
+        (mark, foreign, ann, &twentieth, "unknown"),
         (refuse, foreign, ann, &many_fields, "proven"),
         (refuse, foreign, ann, &many_names, "proven"),
         (mark, foreign, ann, &too_many_fields, unverified),

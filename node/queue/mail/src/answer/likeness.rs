@@ -34,7 +34,7 @@ pub fn likeness(reply: &str) -> u32 {
         .into_iter()
         .chain(status)
         .chain(words.take(WORDS_MAX));
-    let bytes = parts.flat_map(|part| part.bytes().chain([b' ']));
+    let bytes = parts.flat_map(|part| part.bytes().chain(*b" "));
     let bytes = bytes.map(|byte| byte.to_ascii_lowercase());
     // FNV-1a.
     let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);

@@ -1,8 +1,6 @@
 //! DKIM body canonicalization (RFC 6376 section 3.4).
 //!
 //! Input and output are streamed, so that a long message is never in memory.
-//! `mail-auth` needs the whole message. Its signer also hashes lines of blanks at the end of a body, which RFC 6376 and
-//! rspamd ignore, so such a signature would not verify.
 
 /// Pending empty lines are written in blocks, because there may be millions when text follows them.
 static LINE_ENDS: [[u8; 2]; 1024] = [*b"\r\n"; 1024];

@@ -123,7 +123,9 @@ fn read_codes(text: &str) -> Option<Vec<Vec<RangeInclusive<u8>>>> {
     };
     let octet = |text: &str| match text.strip_prefix('[') {
         Some(list) => list.strip_suffix(']')?.split(';').map(range).collect(),
-        None => text.parse().ok().map(|number| vec![number..=number]),
+        None => range(text)
+            .filter(|it| it.start() == it.end())
+            .map(|it| vec![it]),
     };
     let text = text.replace("..", "-");
     let octets: Option<Vec<_>> = text.split('.').map(octet).collect();

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use encoding_rs::{Encoding, ISO_2022_JP, UTF_8, WINDOWS_1252};
-use mail_parser::decoders::charsets::map::charset_decoder;
+use mail_parser::decoders::charsets::charset_decoder;
 
 /// `label` is the charset that the sender has named, or is empty.
 pub(crate) fn decode<'a>(bytes: &'a [u8], label: &str) -> Cow<'a, str> {

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use mail_parser::decoders::base64::base64_decode;
-use mail_parser::decoders::quoted_printable::quoted_printable_decode_char;
+use encodify::base64::LENIENT;
+use encodify::hex::decode_pair;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Transfer {
@@ -39,10 +39,11 @@ pub(crate) fn base64(encoded: &[u8]) -> Vec<u8> {
         // Text after the padding is ignored. It is often the footer of a mailing list.
         let end = memchr::memchr(b'=', encoded).unwrap_or(encoded.len());
         let digits: Vec<u8> = encoded[..end].iter().copied().filter(is_digit).collect();
-        base64_decode(&digits)
+        LENIENT.decode(&digits)
     };
-    base64_decode(encoded)
-        .or_else(without_foreign)
+    LENIENT
+        .decode(encoded)
+        .or_else(|_| without_foreign())
         .unwrap_or_default()
 }
 
@@ -63,7 +64,7 @@ pub(crate) fn unescape(mut text: &[u8], mark: u8, bytes: &mut Vec<u8>) {
     while let Some(at) = memchr::memchr(mark, text) {
         bytes.extend(&text[..at]);
         let byte = match text[at + 1..] {
-            [high, low, ..] => quoted_printable_decode_char(high, low),
+            [high, low, ..] => decode_pair(high, low),
             _ => None,
         };
         bytes.push(byte.unwrap_or(mark));

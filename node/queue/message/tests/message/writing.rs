@@ -3,7 +3,7 @@ use holdfast_mail::Timestamp;
 use holdfast_message::{
     Answer, Attachment, BadRecipients, Draft, Mailbox, Message, answer, mailboxes, reply_to, shown,
 };
-use mail_parser::{MessageParser, MimeHeaders};
+use mail_parser::MessageParser;
 
 fn text(random: &mut Random) -> String {
     let words = [
@@ -93,9 +93,7 @@ fn assert_is_well_formed(bytes: &[u8]) {
     );
     let parsed = MessageParser::new().parse(bytes).unwrap();
     assert!(
-        parsed.bcc().is_none()
-            && parsed.date().is_some()
-            && parsed.header("MIME-Version").is_some(),
+        parsed.bcc().is_none() && parsed.date().is_some() && parsed.mime_version().is_some(),
         "{text}"
     );
 }
@@ -141,11 +139,11 @@ fn what_is_written_reads_back_here_and_with_another_parser() {
         let other = MessageParser::new().parse(&bytes).unwrap();
         assert_eq!(other.subject().unwrap_or_default(), header.subject);
         assert_eq!(
-            other.in_reply_to().as_text(),
+            other.in_reply_to().and_then(|it| it.first()),
             draft.references.last().map(String::as_str)
         );
         assert_eq!(
-            other.to().map_or(0, |it| it.iter().count()),
+            other.to().map_or(0, |it| it.mailboxes().count()),
             draft.to.len(),
             "{context}"
         );

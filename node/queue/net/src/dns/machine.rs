@@ -19,7 +19,7 @@ use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::xfer::RetryDnsHandle;
 use hickory_resolver::proto::op::{DnsRequestOptions, Query};
 use hickory_resolver::proto::rr::{Name, RecordType};
-use hickory_resolver::{Hosts, NameServerPool, PoolContext, TlsConfig, TokioResolver};
+use hickory_resolver::{Hosts, NameServerPool, PoolContext, TlsConfig};
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
@@ -62,7 +62,6 @@ pub(crate) struct Sources {
     request: DnsRequestOptions,
     /// The same name servers without the cache, which would drop the flags of an answer.
     pub(super) servers: Servers,
-    pub(super) idle_client: TokioResolver,
     hosts: Hosts,
 }
 
@@ -179,15 +178,13 @@ impl Sources {
             Memory::Kept => options.cache_size,
             Memory::None => 0,
         };
-        // No name server is asked over TLS. By default, the builder would fail on a machine without root certificates.
+        // No name server is asked over TLS.
         let unused_tls = ClientConfig::builder_with_provider(crate::tls::provider())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_root_certificates(RootCertStore::empty())
             .with_no_client_auth();
-        let tls = TlsConfig {
-            config: unused_tls.clone(),
-        };
+        let tls = TlsConfig { config: unused_tls };
         let context = Arc::new(PoolContext::new(options.clone(), tls));
         let runtime = TokioRuntimeProvider::default();
         let pool = |server| NameServerPool::from_config([server], context.clone(), runtime.clone());
@@ -196,14 +193,10 @@ impl Sources {
         let mut request = DnsRequestOptions::default();
         request.use_edns = options.edns0;
         let cached = CachingClient::new(cache_size, repeated, options.preserve_intermediates);
-        let nowhere = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
-        let idle = TokioResolver::builder_with_config(nowhere, runtime).with_options(options);
-        let idle = idle.with_tls_config(unused_tls).build();
         Ok(Self {
             cached,
             request,
             servers,
-            idle_client: idle.map_err(io::Error::other)?,
             hosts,
         })
     }

@@ -19,12 +19,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use hickory_resolver::Hosts;
 use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts};
 use hickory_resolver::lookup::Lookup;
 use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Label, Name, RData, Record, RecordType};
-use hickory_resolver::{Hosts, TokioResolver};
 use holdfast_mail::routing::route::Exchanger;
 use parking_lot::Mutex;
 
@@ -134,11 +134,6 @@ impl Resolver {
         let sources = self.sources();
         let responded = tokio::time::timeout(wait_max, sources.servers.respond()).await;
         responded.unwrap_or(false)
-    }
-
-    /// A client without name servers, for a library that wants one although it gets its records from this resolver.
-    pub fn idle_client(&self) -> TokioResolver {
-        self.sources().idle_client.clone()
     }
 
     /// The canonical name if `host` is an alias.

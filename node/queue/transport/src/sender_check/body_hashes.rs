@@ -1,95 +1,73 @@
 //! The hashes of a body that the signatures of its message need. They are computed while the body arrives, so that it
 //! is never in memory.
+//!
+//! `mail-auth` counts a signed length (`l=`) in the bytes that it reads, but RFC 6376 section 3.5 counts the canonical
+//! body. So the library reads the canonical body, which a second canonicalization does not change.
 
 use holdfast_mail::auth::canonical_body::{CanonicalBody, Form};
-use mail_auth::common::crypto::{HashAlgorithm, HashContext, HashImpl, Sha1, Sha256};
-use mail_auth::common::headers::Writer;
-use mail_auth::dkim::{Canonicalization, Signature};
+use mail_auth::dkim::Canonicalization;
+use mail_auth::stream::{MessageStream, StreamedMessage};
 
-use super::signatures::Signatures;
+use super::signatures::{IS_STRICT, Signatures};
 
-/// What a signature says about its body hash: canonicalization, the algorithm, and `l=`, which is 0 for the whole body.
-pub(super) type Kind = (Canonicalization, HashAlgorithm, u64);
-
-pub(super) fn kind(signature: &Signature) -> Kind {
-    (signature.cb, signature.a.into(), signature.l)
-}
-
+/// One entry for each canonicalization that a signature uses.
 #[derive(Default)]
-pub struct BodyHashes(Vec<(CanonicalBody, Hashing)>);
+pub struct BodyHashes(Vec<(CanonicalBody, Body<MessageStream>)>);
 
-struct Hashing {
-    kind: Kind,
-    context: <Sha256 as HashImpl>::Context,
-    /// Bytes of the canonical body so far.
-    len: u64,
-}
-
-pub(super) struct BodyHash {
-    pub(super) kind: Kind,
-    pub(super) hash: Vec<u8>,
-    /// The body is longer than the signed length (`l=`).
-    pub(super) is_partial: bool,
+pub(super) struct Body<Message = StreamedMessage> {
+    pub(super) form: Canonicalization,
+    /// The header, and the hashes.
+    pub(super) message: Message,
+    /// Bytes of the canonical body.
+    pub(super) len: u64,
 }
 
 impl BodyHashes {
     pub fn for_signatures_in(header: &[u8]) -> Self {
-        let mut all: Vec<(CanonicalBody, Hashing)> = Vec::new();
-        for kind @ (form, algorithm, _) in Signatures::parse(header).hashes() {
-            if all.iter().any(|(_, known)| known.kind == kind) {
-                continue;
-            }
-            let body = CanonicalBody::new(match form {
-                Canonicalization::Simple => Form::Simple,
-                Canonicalization::Relaxed => Form::Relaxed,
-            });
-            let context = match algorithm {
-                HashAlgorithm::Sha1 => Sha1::hasher(),
-                HashAlgorithm::Sha256 => Sha256::hasher(),
-            };
-            all.push((
-                body,
-                Hashing {
-                    kind,
-                    context,
+        let signatures = Signatures::parse(header);
+        let forms = [
+            (Canonicalization::Simple, Form::Simple),
+            (Canonicalization::Relaxed, Form::Relaxed),
+        ];
+        let needed = forms.into_iter().filter(|(form, _)| signatures.need(*form));
+        let start = |(form, ours)| {
+            let mut message = MessageStream::new().strict(IS_STRICT);
+            message.write(header);
+            (
+                CanonicalBody::new(ours),
+                Body {
+                    form,
+                    message,
                     len: 0,
                 },
-            ));
-        }
-        Self(all)
+            )
+        };
+        Self(needed.map(start).collect())
     }
 
     pub fn read(&mut self, piece: &[u8]) {
-        for (body, hashing) in &mut self.0 {
-            body.read(piece, |part| hashing.write(part));
+        for (canonical, body) in &mut self.0 {
+            canonical.read(piece, |part| body.write(part));
         }
     }
 
-    pub(super) fn finish(self) -> Vec<BodyHash> {
-        let finish = |(body, mut hashing): (CanonicalBody, Hashing)| {
-            body.finish(|part| hashing.write(part));
-            BodyHash {
-                kind: hashing.kind,
-                is_partial: hashing.len > hashing.signed_len(),
-                hash: hashing.context.complete().as_ref().to_vec(),
-            }
+    pub(super) fn finish(self) -> Vec<Body> {
+        let finish = |(canonical, mut body): (CanonicalBody, Body<MessageStream>)| {
+            canonical.finish(|part| body.write(part));
+            Some(Body {
+                form: body.form,
+                // It fails only for a header without fields, which has no signature.
+                message: body.message.finish().ok()?,
+                len: body.len,
+            })
         };
-        self.0.into_iter().map(finish).collect()
+        self.0.into_iter().filter_map(finish).collect()
     }
 }
 
-impl Hashing {
-    fn signed_len(&self) -> u64 {
-        match self.kind {
-            (_, _, 0) => u64::MAX,
-            (_, _, len) => len,
-        }
-    }
-
+impl Body<MessageStream> {
     fn write(&mut self, part: &[u8]) {
-        let left = self.signed_len().saturating_sub(self.len);
-        let left = usize::try_from(left).unwrap_or(usize::MAX);
-        self.context.write(&part[..part.len().min(left)]);
+        self.message.write(part);
         self.len += part.len() as u64;
     }
 }

@@ -9,18 +9,15 @@ use std::time::Instant;
 
 use holdfast_mail::auth::dns::Dns;
 use holdfast_net::dns::{Resolver, ascii};
-use mail_auth::common::parse::TxtRecordParser;
-use mail_auth::common::verify::{DomainKey, VerifySignature};
-use mail_auth::{DnsError, Error, ResolverCache, Txt, dkim};
+use mail_auth::dkim::{self, DomainKey, VerifySignature};
+use mail_auth::dns::{DnsCache, NoCache, ResolverCache, TxtRecord, TxtRecordParser};
+use mail_auth::{DnsError, Error};
 use tokio::time::timeout;
 
 use super::TIME_MAX;
 
-/// RFC 8301 section 3.2: signatures with a shorter key are not valid.
-const RSA_BITS_MIN: usize = 1024;
-
 /// A key, or why there is none.
-pub(super) struct Key(Txt);
+pub(super) struct Key(TxtRecord);
 
 impl Key {
     pub(super) async fn look_up(resolver: &Resolver, signature: &dkim::Signature) -> Self {
@@ -36,17 +33,40 @@ impl Key {
     /// A signature that needs this key has the result `temperror`.
     pub(super) fn unknown() -> Self {
         let why = DnsError::Resolver("no answer".to_owned());
-        Self(Txt::Error(Error::Dns(why)))
-    }
-
-    pub(super) fn is_short(&self) -> bool {
-        // A key that cannot be read has no bits.
-        matches!(&self.0, Txt::DomainKey(key) if (1..RSA_BITS_MIN).contains(&key.p.public_key_bits()))
+        Self(TxtRecord::Error(Error::Dns(why)))
     }
 }
 
-impl ResolverCache<Box<str>, Txt> for Key {
-    fn get<Q>(&self, _name: &Q) -> Option<Txt>
+impl DnsCache for Key {
+    type Txt = Self;
+    type Mx = NoCache;
+    type Ipv4 = NoCache;
+    type Ipv6 = NoCache;
+    type Ptr = NoCache;
+
+    fn txt(&self) -> Option<&Self> {
+        Some(self)
+    }
+
+    fn mx(&self) -> Option<&NoCache> {
+        None
+    }
+
+    fn ipv4(&self) -> Option<&NoCache> {
+        None
+    }
+
+    fn ipv6(&self) -> Option<&NoCache> {
+        None
+    }
+
+    fn ptr(&self) -> Option<&NoCache> {
+        None
+    }
+}
+
+impl ResolverCache<Box<str>, TxtRecord> for Key {
+    fn get<Q>(&self, _name: &Q) -> Option<TxtRecord>
     where
         Box<str>: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
@@ -54,7 +74,7 @@ impl ResolverCache<Box<str>, Txt> for Key {
         Some(self.0.clone())
     }
 
-    fn remove<Q>(&self, _name: &Q) -> Option<Txt>
+    fn remove<Q>(&self, _name: &Q) -> Option<TxtRecord>
     where
         Box<str>: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
@@ -62,5 +82,5 @@ impl ResolverCache<Box<str>, Txt> for Key {
         None
     }
 
-    fn insert(&self, _name: Box<str>, _value: Txt, _valid_until: Instant) {}
+    fn insert(&self, _name: Box<str>, _value: TxtRecord, _valid_until: Instant) {}
 }

@@ -88,12 +88,12 @@ pub fn first(time: &DrillTime, from: Timestamp) -> Result<Timestamp, Error> {
     let begin = jiff::Timestamp::from_millisecond(from_ms).map_err(Error::wrong)?;
     let hour = (time.minute / 60 % 24) as i8;
     let minute = (time.minute % 60) as i8;
-    let mut date = begin.to_zoned(zone.clone()).date();
+    let mut date = begin.to_zoned_datetime(zone.clone()).date();
     loop {
         let weekday = date.weekday().to_monday_zero_offset();
         let is_chosen = time.weekdays == 0 || time.weekdays & (1 << weekday) != 0;
         // A time that daylight saving skips is moved to a later time on the same day.
-        let at = date.at(hour, minute, 0, 0).to_zoned(zone.clone());
+        let at = date.at(hour, minute, 0, 0).to_zoned_datetime(zone.clone());
         let at = at.map_err(Error::wrong)?.timestamp();
         if is_chosen && at > begin {
             let ms = u64::try_from(at.as_millisecond());

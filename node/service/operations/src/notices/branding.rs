@@ -165,7 +165,7 @@ mod tests {
                 "{html}"
             );
             assert!(!html.contains("<b>") && !html.contains("<Co>"), "{html}");
-            assert_eq!(read.attachment(0).unwrap().contents(), logo);
+            assert_eq!(read.parts().last().unwrap().decoded(), logo);
         }
     }
 }

@@ -203,8 +203,8 @@ impl Import {
                 // A group may still name a person who has left.
                 let member = if self.people.persons.is_empty() {
                     let mailbox = owners.get(name.as_str()).copied().unwrap_or(name);
-                    Some(after.0.entry(mailbox.to_owned()).or_default())
-                        .filter(|_| mailbox != alias)
+                    let names = after.0.entry(mailbox.to_owned()).or_default();
+                    (mailbox != alias).then_some(names)
                 } else {
                     after.0.get_mut(name)
                 };

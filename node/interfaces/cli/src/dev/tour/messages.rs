@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use holdfast_smtp::client::RcptStatus;
 use jiff::fmt::rfc2822;
-use jiff::{SignedDuration, Zoned};
+use jiff::{SignedDuration, ZonedDateTime};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
 
@@ -41,7 +41,7 @@ pub(super) async fn send_everyday(
     numbers: Range<usize>,
     offset_ms: i64,
 ) -> io::Result<()> {
-    let then = Zoned::now().saturating_add(SignedDuration::from_millis(offset_ms));
+    let then = ZonedDateTime::now().saturating_add(SignedDuration::from_millis(offset_ms));
     let date = rfc2822::to_string(&then).map_err(io::Error::other)?;
     let messages = Vec::from_iter(numbers.map(|number| {
         let (sender, mailbox, subject) = EVERYDAY_MAIL[number % EVERYDAY_MAIL.len()];
@@ -60,7 +60,7 @@ pub(super) async fn send_present(
     nodes: &[SocketAddr],
     sent: usize,
 ) -> io::Result<()> {
-    let now = Zoned::now();
+    let now = ZonedDateTime::now();
     let date = rfc2822::to_string(&now).map_err(io::Error::other)?;
     let tomorrow = now.tomorrow().map_err(io::Error::other)?;
     let messages = MESSAGES
