@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::attempt::{Attempt, Offer, after};
 use crate::domain_delivery::recorder::Report;
 use crate::domain_delivery::state::{DeliveryState, jitter};
+use crate::queue::mailboxes::SLOW;
 use crate::queue::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
 use crate::queue::{After, Job};
 use crate::servers::ConnectionSlot;
@@ -312,6 +313,9 @@ impl DeliveryConnection {
         let mut attempt = Attempt::make(&offer, &mut session, recipients).await;
         if let Some(slot) = &self.slot {
             *search = state.note_reception(slot, (&job, &envelope), &attempt, begun.elapsed());
+            if attempt.has_delivered() && begun.elapsed() < SLOW {
+                slot.delivered_quickly();
+            }
         }
         self.learn_about_tls(&session, job.entry.seq, &attempt);
         session.failures = if attempt.has_delivered() {
@@ -331,7 +335,7 @@ impl DeliveryConnection {
             self.fail_over(needs, &offer, &mut attempt).await;
             None
         } else {
-            Some(session).filter(|_| !attempt.is_aborted)
+            (!attempt.is_aborted).then_some(session)
         };
         self.learn(&job, &attempt);
         let after = after(

@@ -264,6 +264,11 @@ impl ConnectionSlot {
         });
     }
 
+    pub(super) fn delivered_quickly(&self) {
+        self.servers
+            .change(&self.server.text, |share, _| share.delivered_quickly());
+    }
+
     /// The server has refused the connection. Returns its limit, if others are open.
     pub(super) fn refused(&self) -> Option<usize> {
         self.servers.change(&self.server.text, Share::refused)?

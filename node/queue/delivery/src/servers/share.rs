@@ -4,8 +4,9 @@
 //! and each may always have one connection. On a node, the domain with the fewest connections goes first. If there are
 //! more domains than connections, they take turns.
 //!
-//! A session that hangs does not count for the ceiling, so that it delays no other mail. Such sessions have a limit of
-//! their own, and a part of it is kept for domains without any connection.
+//! A session that hangs while others deliver quickly does not count for the ceiling, so that it delays no other mail.
+//! Such sessions have a limit of their own, and a part of it is kept for domains without any connection. If all sessions
+//! are slow, more of them would only overload the server. After a long silence, one more finds out which is the case.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub(super) struct SlotId(u64);
 /// What one node has and wants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Use {
-    /// The node's connections that do not hang.
+    /// The node's connections that count for the ceiling.
     pub(super) connections: usize,
     /// The number of the node's domains at the server, if one of them waits for a slot. Otherwise 0.
     pub(super) claims: usize,
@@ -71,8 +72,18 @@ struct ConnectionUse {
     domain: Domain,
     since: Instant,
     progressed_at: Instant,
+    /// Why the present wait for the server does not count, once it is slow.
+    excuse: Option<HangExcuse>,
     is_open: bool,
     is_leaving: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HangExcuse {
+    /// Another session has delivered a message quickly meanwhile.
+    Overtaken,
+    /// All sessions have been silent. Only one at a time has this excuse.
+    Trial,
 }
 
 /// A limit that the server enforces on this node.
@@ -97,13 +108,15 @@ impl<W: Clone> Share<W> {
             }
             self.waiting.push_back((domain.clone(), wake.clone()));
         }
+        self.allow_trial(now);
         if self
             .next_waiting(now)
             .is_none_or(|(next, _)| next != domain)
         {
             let hangs_at = self.counted(now).map(|slot| slot.progressed_at + SLOW);
             let retry_at = self.learned.map(|it| it.retry_at).filter(|at| *at > now);
-            return Err(Wait::Until(hangs_at.chain(retry_at).min()));
+            let times = hangs_at.filter(|at| *at > now).chain(retry_at);
+            return Err(Wait::Until(Some(times.fold(now + SLOW, Instant::min))));
         }
         self.withdraw(domain);
         self.last_id += 1;
@@ -111,6 +124,7 @@ impl<W: Clone> Share<W> {
             domain: domain.clone(),
             since: now,
             progressed_at: now,
+            excuse: None,
             is_open: false,
             is_leaving: false,
         };
@@ -137,14 +151,34 @@ impl<W: Clone> Share<W> {
 
     pub(super) fn progressed(&mut self, id: SlotId, now: Instant) {
         if let Some(slot) = self.slots.get_mut(&id) {
-            slot.progressed_at = now;
+            (slot.progressed_at, slot.excuse) = (now, None);
+        }
+    }
+
+    /// The server has accepted a message without a delay. So it is not the reason why other sessions wait.
+    pub(super) fn delivered_quickly(&mut self) {
+        for slot in self.slots.values_mut() {
+            slot.excuse = Some(HangExcuse::Overtaken);
+        }
+    }
+
+    /// Excuses one session if all have been silent. The more they are, the longer a busy server takes to answer each.
+    fn allow_trial(&mut self, now: Instant) {
+        let sessions = u32::try_from(self.counted(now).count()).unwrap_or(u32::MAX);
+        let is_silent = |it: &ConnectionUse| now >= it.progressed_at + SLOW * sessions;
+        let has_trial = (self.slots.values()).any(|it| it.excuse == Some(HangExcuse::Trial));
+        if !has_trial
+            && self.counted(now).all(is_silent)
+            && let Some(slot) = self.slots.values_mut().find(|it| it.excuse.is_none())
+        {
+            slot.excuse = Some(HangExcuse::Trial);
         }
     }
 
     pub(super) fn opened(&mut self, id: SlotId, now: Instant) {
+        self.progressed(id, now);
         if let Some(slot) = self.slots.get_mut(&id) {
             slot.is_open = true;
-            slot.progressed_at = now;
         }
         let open = self.open();
         if let Some(learned) = self.learned.as_mut().filter(|it| open > it.connections) {
@@ -274,11 +308,11 @@ impl<W: Clone> Share<W> {
         })
     }
 
-    /// The slots whose sessions do not hang.
+    /// The slots that count for the ceiling.
     fn counted(&self, now: Instant) -> impl Iterator<Item = &ConnectionUse> {
         self.slots
             .values()
-            .filter(move |it| now < it.progressed_at + SLOW)
+            .filter(move |it| it.excuse.is_none() || now < it.progressed_at + SLOW)
     }
 
     fn open(&self) -> usize {
@@ -382,10 +416,39 @@ mod tests {
         let mut hanging = 0;
         for _ in 0..10 {
             hanging += server.fill("a.example").len();
+            server.share.delivered_quickly();
             server.pass(SLOW);
         }
         assert_eq!(hanging, 18);
         assert_eq!(server.fill("b.example").len(), 1);
+    }
+
+    #[test]
+    fn a_server_that_is_slow_in_all_sessions_gets_no_more_of_them() {
+        let mut server = Server::new();
+        let mut slots = server.fill("a.example");
+        for round in 0..100 {
+            server.pass(SLOW * 2);
+            assert!(server.fill(&format!("d{round}.example")).is_empty());
+            server.share.progressed(slots[0], server.now);
+            slots.rotate_left(1);
+        }
+    }
+
+    #[test]
+    fn after_a_long_silence_one_more_session_finds_out_whether_the_server_works() {
+        for ceiling in [1, 6] {
+            let mut server = Server::new();
+            server.share.set_ceiling(ceiling);
+            server.fill("a.example");
+            server.pass(SLOW * u32::try_from(ceiling).unwrap());
+            assert_eq!(server.fill("b.example").len(), 1);
+            server.pass(SLOW * 100);
+            assert!(server.fill("b.example").is_empty());
+            server.share.delivered_quickly();
+            let opened = ["b.example", "a.example"].map(|name| server.fill(name).len());
+            assert_eq!(opened.iter().sum::<usize>(), ceiling);
+        }
     }
 
     #[test]
