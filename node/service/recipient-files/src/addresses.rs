@@ -82,7 +82,10 @@ fn around(before: &str, after: &str, domain: &Domain) -> Option<Sighting> {
     if local.is_empty() {
         return match quoted(outside) {
             Some(local) => Some(valid(&local, domain)),
-            None => starts_line(outside).then(|| Sighting::Ours(EVERYONE.to_owned())),
+            None if starts_line(outside) || follows_catch_all_key(outside) => {
+                Some(Sighting::Ours(EVERYONE.to_owned()))
+            }
+            None => Some(Sighting::Odd(Why::BareDomain)),
         };
     }
     if let Some(scheme) = outside.strip_suffix(':') {
@@ -201,6 +204,13 @@ fn quoted(text: &str) -> Option<String> {
 fn starts_line(outside: &str) -> bool {
     let before = outside.trim_end_matches([' ', '\t', '"', '\'', '<']);
     before.is_empty() || before.ends_with('\n')
+}
+
+/// Whether the address after `outside` is the value of Zimbra's `zimbraMailCatchAllAddress`, or of a key like it.
+fn follows_catch_all_key(outside: &str) -> bool {
+    let key = outside.trim_end_matches([' ', '\t', '"', '\'', ':', '=']);
+    let end = key.as_bytes().last_chunk::<15>();
+    end.is_some_and(|it| it.eq_ignore_ascii_case(b"CatchAllAddress"))
 }
 
 fn is_domain(host: &str, domain: &Domain) -> bool {

@@ -41,6 +41,8 @@ pub(crate) struct Cell {
 pub(crate) struct Survey {
     titles: BTreeSet<String>,
     with_addresses: BTreeSet<String>,
+    /// The columns in which a cell starts with `@`.
+    with_bare_domains: BTreeSet<String>,
 }
 
 impl Survey {
@@ -48,6 +50,9 @@ impl Survey {
         for Cell { title, text } in row {
             if !self.titles.contains(title) {
                 self.titles.insert(title.clone());
+            }
+            if text.starts_with('@') && !self.with_bare_domains.contains(title) {
+                self.with_bare_domains.insert(title.clone());
             }
             // A password with an `@` is no address.
             if text.contains('@')
@@ -91,6 +96,11 @@ impl Survey {
         };
         Columns {
             catch_alls: those(&is_catch_all),
+            with_everyone: those(&|title| {
+                self.with_bare_domains.contains(title)
+                    && is_of_own_address(title)
+                    && may_have_everyone(title)
+            }),
             names,
             aliases,
             unclear,
@@ -108,6 +118,8 @@ pub(crate) struct Columns {
     /// Names that may be mailboxes, or only logins. They are not taken, but the caller learns of them.
     unclear: BTreeSet<String>,
     catch_alls: BTreeSet<String>,
+    /// Columns of addresses in which a catch-all stands as `@shop.example`.
+    with_everyone: BTreeSet<String>,
     domains: BTreeSet<String>,
     /// The address of the row's mailbox itself.
     own_addresses: BTreeSet<String>,
@@ -126,9 +138,15 @@ impl Columns {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        [&self.names, &self.aliases, &self.unclear, &self.catch_alls]
-            .iter()
-            .all(|it| it.is_empty())
+        [
+            &self.names,
+            &self.aliases,
+            &self.unclear,
+            &self.catch_alls,
+            &self.with_everyone,
+        ]
+        .iter()
+        .all(|it| it.is_empty())
     }
 
     /// The names without a domain in a row, each with the text that it was read from.
@@ -157,7 +175,10 @@ impl Columns {
         hosts
             .find_map(|it| addresses::dotted_domain(it.text.trim_start_matches('@')))
             .or_else(|| {
-                own.find_map(|it| Some(addresses::with_domains(&it.text).into_iter().next()?.0))
+                own.find_map(|it| match it.text.strip_prefix('@') {
+                    Some(host) => addresses::dotted_domain(host),
+                    None => Some(addresses::with_domains(&it.text).into_iter().next()?.0),
+                })
             })
     }
 
@@ -213,6 +234,8 @@ impl Columns {
                     }
                     Home::Unknown | Home::Other | Home::Empty => {}
                 }
+            } else if self.with_everyone.contains(title) && text.starts_with('@') {
+                said.extend(names(&[]));
             } else if self.unclear.contains(title) && is_unclear && home != Home::Other {
                 said.extend(as_unclear());
             }

@@ -31,6 +31,8 @@ pub enum Why {
     /// An address with a prefix such as `sip:` or `xmpp:`.
     NotForMail,
     Pattern,
+    /// `@example.org` where it need not be a catch-all.
+    BareDomain,
     CutOff,
     /// The address has an escape sequence, and the file does not say of which kind.
     Escaped,
@@ -62,6 +64,7 @@ impl Why {
             Self::Refused => "with an address whose mail the file refuses",
             Self::NotForMail => "with an address for calls or chat",
             Self::Pattern => "with a pattern (write each name, or * for all)",
+            Self::BareDomain => "with a domain alone (for a catch-all, write *@ and the domain)",
             Self::CutOff => "with an address that is cut off",
             Self::Escaped => {
                 "with an escape such as \\u00fc or %27 in an address (write the letter itself)"

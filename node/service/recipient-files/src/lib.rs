@@ -261,9 +261,11 @@ fn recipients(records: &[Record<'_>], bare: Bare, wanted: Wanted<'_>, found: &mu
         let mut is_reported = false;
         let mut is_taken = has_ours;
         let mut has_others = false;
+        let mut has_catch_all = false;
         while let Some((_, named)) = bare.next_if(|(of, _)| *of == at) {
             match named {
                 Named::Name(name) => {
+                    has_catch_all |= name.split('@').next() == Some(EVERYONE);
                     names.insert(name);
                     is_taken = true;
                 }
@@ -279,6 +281,7 @@ fn recipients(records: &[Record<'_>], bare: Bare, wanted: Wanted<'_>, found: &mu
                 Sighting::Ours(name) => drop(names.insert(name)),
                 Sighting::Others => has_others = true,
                 Sighting::Odd(Why::NotForMail) if is_taken => {}
+                Sighting::Odd(Why::BareDomain) if has_catch_all => {}
                 Sighting::Odd(why) => {
                     left_out.add(why, record);
                     is_reported = true;
