@@ -23,6 +23,8 @@ services:
     security_opt: ["no-new-privileges:true"]
     read_only: true
     tmpfs: ["/run/holdfast:uid=64025,gid=64025,mode=0750"]
+    # Docker's default log grows until the disk is full.
+    logging: { driver: journald, options: { tag: holdfast } }
     volumes: ["data:/var/lib/holdfast", "/etc/holdfast:/etc/holdfast:ro"]
 
 # `docker compose down --volumes` deletes the node's mail and its identity.
