@@ -315,6 +315,7 @@ impl ConnectionHandler for Port {
         if self.kind == ListenerKind::Exchange && is_public(client) {
             let cluster = &shared.cluster;
             cluster.activity().reached_from_outside(cluster.time());
+            cluster.activity().note_public_client(client);
         }
         let domains = self.primaries.at(client);
         if !domains.is_empty() {

@@ -7,6 +7,7 @@ pub use crate::customers::brand::queries::*;
 pub use crate::customers::cancellation::former_owner::*;
 pub use crate::customers::cancellation::queries::*;
 pub use crate::customers::erasure::queries::*;
+pub use crate::customers::feed::{fed_list, feed, feeds};
 pub use crate::customers::inbox::leavers::address_held_since;
 pub use crate::customers::inbox::queries::*;
 pub use crate::customers::issuer::queries::*;

@@ -91,6 +91,11 @@ impl Envelope {
         }
     }
 
+    /// See [`Authentication::relies_on_spf`].
+    pub fn relies_on_spf(&self) -> bool {
+        (self.authentication.as_ref()).is_some_and(|it| it.relies_on_spf)
+    }
+
     /// Whether a node has written the message itself. No client can send one like it.
     pub fn is_from_a_node(&self) -> bool {
         self.reverse_path == ReversePath::Null && self.client.is_empty() && !self.helo.is_empty()
@@ -138,6 +143,8 @@ pub struct Authentication {
     pub results: String,
     /// The value of the `X-Spam-Status` field, on one line. `None`: no filter said anything.
     pub spam_status: Option<String>,
+    /// The message passes an enforcing DMARC policy by SPF alone, so it fails that policy when a node forwards it.
+    pub relies_on_spf: bool,
 }
 
 impl Authentication {
@@ -147,6 +154,7 @@ impl Authentication {
             proof: Proof::Proven,
             results: String::new(),
             spam_status: None,
+            relies_on_spf: false,
         }
     }
 

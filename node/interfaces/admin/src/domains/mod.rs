@@ -1,5 +1,6 @@
 //! The calls that show, list, change, pause and erase customers' domains.
 
+pub(crate) mod feeds;
 pub(crate) mod recipients;
 pub(crate) mod route;
 pub(crate) mod setup;

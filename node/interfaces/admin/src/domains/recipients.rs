@@ -6,15 +6,11 @@ use holdfast_mail::Domain;
 use holdfast_operations::Error;
 use holdfast_operations::domains::names;
 use holdfast_operations::domains::recipients::{self, Change, Changed};
-use holdfast_operations::domains::server_feed::{self, FedDomain, FeedResult};
 use holdfast_reports::ResultStream;
 
 use crate::{Call, pages};
 
 const PAGE: usize = 1_000;
-
-/// The added or removed names that the reply to a feed lists.
-const NAMED_MAX: usize = 100;
 
 pub(crate) async fn set(
     call: &Call,
@@ -36,51 +32,9 @@ pub(crate) async fn set(
     }))
 }
 
-fn parse_all(names: &[String], domain: &Domain) -> Result<Vec<String>, Error> {
+pub(super) fn parse_all(names: &[String], domain: &Domain) -> Result<Vec<String>, Error> {
     let parsed = names.iter().map(|text| recipients::parse(text, domain));
     parsed.collect::<Result<_, _>>().map_err(Error::wrong)
-}
-
-pub(crate) async fn feed(
-    call: &Call,
-    request: wire::DomainFeedRequest,
-) -> Result<wire::DomainFeedReply, Error> {
-    let cluster = call.cluster()?;
-    let domain = names::parse(&cluster, &request.name)?;
-    let fed = FedDomain {
-        primary: names::parse_primary(&request.primary)?,
-        names: parse_all(&request.names, &domain)?,
-        domain,
-        confirm_removal: request.confirm_removal,
-        dry_run: request.dry_run,
-    };
-    Ok(
-        match server_feed::sync(&cluster, &call.person, fed).await? {
-            FeedResult::Skipped(reason) => wire::DomainFeedReply {
-                skipped_because: reason.to_string(),
-                skipped: <&str>::from(reason).to_owned(),
-                ..wire::DomainFeedReply::default()
-            },
-            FeedResult::InSync {
-                is_new,
-                difference,
-                loss,
-                is_list_on,
-            } => wire::DomainFeedReply {
-                is_new,
-                is_list_on,
-                list: Some(wire::RecipientsSetReply {
-                    added: difference.added.len() as u64,
-                    removed: difference.removed.len() as u64,
-                    kept: difference.kept as u64,
-                    ..reply(loss)
-                }),
-                added: difference.added.into_iter().take(NAMED_MAX).collect(),
-                removed: difference.removed.into_iter().take(NAMED_MAX).collect(),
-                ..wire::DomainFeedReply::default()
-            },
-        },
-    )
 }
 
 pub(crate) fn reply(changed: Changed) -> wire::RecipientsSetReply {

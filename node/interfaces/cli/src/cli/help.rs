@@ -44,7 +44,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
                 "The customer's server",
                 "setup pause restart-probation cancel-server-change route pickup-acl signing",
             ),
-            ("Many domains", "apply export from-postfix"),
+            ("Many domains", "apply feeds export from-postfix"),
             (
                 "Orders, and their end",
                 "prove suspend cancel resume remove erase",

@@ -10,6 +10,7 @@ pub(crate) mod apply;
 mod change;
 mod dns;
 mod erase;
+mod feeds;
 pub(crate) mod file;
 mod outages;
 mod pause;
@@ -61,6 +62,8 @@ pub(crate) enum Domain {
     /// Running it again changes nothing.
     #[command(after_help = APPLY)]
     Apply(Apply),
+    /// List when each mail server has last sent its feed, or end a feed
+    Feeds(feeds::Feeds),
     /// Print domains as a file for `domain apply`
     #[command(after_help = EXPORT)]
     Export(Export),
@@ -295,9 +298,11 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::RestartProbation { name }
         | Domain::Erase(erase::Erase { name, .. })
         | Domain::Remove { name, .. } => name.clone(),
-        Domain::Apply(_) | Domain::Export(_) | Domain::FromPostfix(_) | Domain::List { .. } => {
-            String::new()
-        }
+        Domain::Apply(_)
+        | Domain::Feeds(_)
+        | Domain::Export(_)
+        | Domain::FromPostfix(_)
+        | Domain::List { .. } => String::new(),
     };
     let done = dispatch(global, command, output).await;
     done.map_err(|failure| match &name[..] {
@@ -312,6 +317,7 @@ async fn dispatch(global: &Global, command: Domain, output: Output) -> Result<Ex
         Domain::Add(asked) => change::add(&mut connect().await?, asked, output).await?,
         Domain::Set(asked) => change::modify(&mut connect().await?, &asked, output).await?,
         Domain::Apply(asked) => apply::run(global, &asked, output).await?,
+        Domain::Feeds(asked) => feeds::run(&mut connect().await?, asked, output).await?,
         Domain::Export(asked) => export::run(&connect().await?, &asked, output).await?,
         // This command needs no connection, because the Postfix machine may have no node.
         Domain::FromPostfix(asked) => return postfix::run(&asked, output),

@@ -333,6 +333,12 @@ fn occasion(kind: EventKind) -> (&'static str, &'static str) {
         EventKind::DomainSkipped => domain(
             "A feed has not added a domain whose MX records list a node, because its first MX is another server. Only operators get it.",
         ),
+        EventKind::FeedSilent => domain(
+            "A regular feed has stopped. Only operators get it, once for all domains of that server.",
+        ),
+        EventKind::ListOutdated => domain(
+            "The domain has moved or left its feed, and no feed updates its list of recipients.",
+        ),
         EventKind::Protected => domain("The domain is protected again."),
         EventKind::Test | EventKind::Unspecified => domain("Someone has asked for a test."),
         EventKind::Confirm => domain("A new mailbox gets its code for `notify confirm`."),

@@ -95,6 +95,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         | Kind::PrimaryUnchecked
         | Kind::Moved { .. }
         | Kind::SourceFailed { .. }
+        | Kind::ListOutdated { .. }
         | Kind::AddressesWait { .. }
         | Kind::FeedFailed { .. }
         | Kind::IssuerFailed { .. }
@@ -116,6 +117,7 @@ fn cure(kind: &Kind) -> Option<(&'static str, &'static str)> {
     Some(match kind {
         Kind::RecipientsUnknown => ("recipients", "Validate recipients"),
         Kind::SourceFailed { .. } => ("recipients", "Show the source"),
+        Kind::ListOutdated { .. } => ("recipients", "Show the list"),
         Kind::AddressesWait { .. } => ("inboxes/waiting", "Check the addresses"),
         Kind::FeedFailed { .. } => ("inboxes", "Show your users"),
         Kind::IssuerFailed { .. } | Kind::IssuerUnused => ("single-sign-on", "Test the sign-in"),

@@ -1,7 +1,8 @@
 //! This node's counters since its start, and its next delivery attempts, for `holdfast status` and `top`.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -24,6 +25,9 @@ const EXPIRED_DOMAINS_MAX: usize = 1024;
 
 /// How many domains a status lists whose primary refuses XCLIENT or the PROXY header. There may be thousands.
 const CLIENTS_UNKNOWN_REPORTED_MAX: usize = 256;
+
+/// How many addresses of clients are kept. That is more than the nodes of a cluster have.
+const CLIENTS_KEPT: usize = 64;
 
 /// Why mail was returned to its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +54,7 @@ struct Attempts {
     next: Option<Timestamp>,
     /// Attempts that failed since the last success.
     failed: u32,
+    failed_at: Timestamp,
     why: String,
 }
 
@@ -69,6 +74,7 @@ pub struct Activity {
     port_25: Mutex<Port25Faults>,
     /// In milliseconds of the cluster's time. 0: not since the node started.
     reached_ms: AtomicU64,
+    first_clients: Mutex<BTreeSet<IpAddr>>,
     tries: Mutex<BTreeMap<Domain, Attempts>>,
     bounced: Mutex<BTreeMap<Bounced, u64>>,
     /// How many messages of a domain expired, and when that happened last.
@@ -114,6 +120,18 @@ impl Activity {
         self.reached_ms.store(at.0, Ordering::Relaxed);
     }
 
+    pub fn note_public_client(&self, client: IpAddr) {
+        let mut clients = self.first_clients.lock();
+        if clients.len() < CLIENTS_KEPT {
+            clients.insert(client.to_canonical());
+        }
+    }
+
+    /// The first public addresses that have connected to port 25 since the node started.
+    pub fn first_clients(&self) -> BTreeSet<IpAddr> {
+        self.first_clients.lock().clone()
+    }
+
     /// Notes when the domain is tried next. `None` if it is tried now, or by another node.
     pub fn next_try(&self, domain: &Domain, at: Option<Timestamp>) {
         let mut tries = self.tries.lock();
@@ -127,10 +145,11 @@ impl Activity {
     }
 
     /// The domain's primary could not be reached.
-    pub fn failed(&self, domain: &Domain, why: &str) {
+    pub fn failed(&self, domain: &Domain, why: &str, at: Timestamp) {
         let mut tries = self.tries.lock();
         let tried = tries.entry(domain.clone()).or_default();
         tried.failed = tried.failed.saturating_add(1);
+        tried.failed_at = at;
         why.clone_into(&mut tried.why);
     }
 
@@ -175,6 +194,27 @@ impl Activity {
         cluster.extend_status(move |view, asked, status| self.fill_status(view, asked, status));
     }
 
+    /// The earliest attempts. A failure no longer counts once any node has delivered mail of its domain.
+    fn next_tries(&self, last_delivery: impl Fn(&Domain) -> Option<Timestamp>) -> Vec<wire::Try> {
+        let mut tries = Vec::from_iter(self.tries.lock().clone());
+        tries.sort_by_key(|(_, tried)| tried.next);
+        let current = tries.into_iter().filter_map(|(domain, mut tried)| {
+            if tried.failed > 0 && last_delivery(&domain) > Some(tried.failed_at) {
+                tried = Attempts {
+                    next: Some(tried.next?),
+                    ..Attempts::default()
+                };
+            }
+            Some(wire::Try {
+                domain: domain.to_string(),
+                at_ms: tried.next.map_or(0, |at| at.0),
+                tries: tried.failed,
+                why: tried.why,
+            })
+        });
+        current.take(TRIES_REPORTED_MAX).collect()
+    }
+
     fn fill_status(
         &self,
         view: &View,
@@ -193,15 +233,7 @@ impl Activity {
         status.port_25_reached_ms = self.reached_ms.load(Ordering::Relaxed);
         status.blocked = self.blocked.list();
         if asked.with_tries {
-            let of = |(domain, tried): (&Domain, &Attempts)| wire::Try {
-                domain: domain.to_string(),
-                at_ms: tried.next.map_or(0, |at| at.0),
-                tries: tried.failed,
-                why: tried.why.clone(),
-            };
-            status.tries = self.tries.lock().iter().map(of).collect();
-            status.tries.sort_by_key(|next| next.at_ms);
-            status.tries.truncate(TRIES_REPORTED_MAX);
+            status.tries = self.next_tries(|domain| Some(query::health(view, domain).ok()?.last));
             let of = |(domain, (messages, last)): (&Domain, &(u64, Timestamp))| wire::Returned {
                 domain: domain.to_string(),
                 messages: *messages,
@@ -235,8 +267,8 @@ mod tests {
             let tried = tries.get(&domain).cloned();
             tried.map(|it| (it.failed, it.why, it.next))
         };
-        activity.failed(&domain, "no route");
-        activity.failed(&domain, "connection refused");
+        activity.failed(&domain, "no route", Timestamp(1));
+        activity.failed(&domain, "connection refused", Timestamp(2));
         let refused = "connection refused".to_owned();
         activity.next_try(&domain, Some(Timestamp(7)));
         assert_eq!(tried(), Some((2, refused.clone(), Some(Timestamp(7)))));
@@ -248,6 +280,15 @@ mod tests {
         activity.next_try(&domain, Some(Timestamp(7)));
         activity.next_try(&domain, None);
         assert_eq!(tried(), None);
+    }
+
+    #[test]
+    fn a_failure_is_not_reported_after_another_node_has_delivered() {
+        let activity = Activity::default();
+        let domain = Domain::parse("example.org").unwrap();
+        activity.failed(&domain, "connection refused", Timestamp(5));
+        assert_eq!(activity.next_tries(|_| Some(Timestamp(4))).len(), 1);
+        assert_eq!(activity.next_tries(|_| Some(Timestamp(6))), []);
     }
 
     #[test]

@@ -139,7 +139,7 @@ impl DomainDelivery {
             return state.on_rate_limit(&why);
         }
         if self.connections() == 0 {
-            state.cluster().activity().failed(state.domain(), &why);
+            state.note_failure(&why);
         }
         if self.connections() > 0 {
             state.queue_state().failed(backoff, Instant::now());
@@ -235,7 +235,7 @@ impl DomainDelivery {
             self.compare_in(COMPARE_AFTER);
         }
         let text = why.to_string();
-        state.cluster().activity().failed(state.domain(), &text);
+        state.note_failure(&text);
         let now = Instant::now();
         let Primary::Down(outage) = &mut self.primary else {
             return;

@@ -309,10 +309,16 @@ impl DeliveryState {
         self.queue_state().may_be_up()
     }
 
+    /// Shows operators why an attempt has failed.
+    pub(crate) fn note_failure(&self, why: &str) {
+        let cluster = self.cluster();
+        (cluster.activity()).failed(self.domain(), why, cluster.ledger_now());
+    }
+
     /// The primary is up, and accepted no mail because of a rate limit. `why` is for operators.
     pub(crate) fn on_rate_limit(&self, why: &str) {
         tracing::info!(domain = %self.domain(), why, "the primary limits the rate, mail waits");
-        self.cluster().activity().failed(self.domain(), why);
+        self.note_failure(why);
         self.queue_state().on_rate_limit(jitter(), Instant::now());
     }
 

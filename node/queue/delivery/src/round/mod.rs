@@ -125,11 +125,11 @@ impl DeliveryState {
     /// Reports the nodes as blocked that failed with a message which this node has delivered. It skips nodes that have
     /// reported themselves, and temporary failures of nodes that get other mail through, which may be chance.
     fn report_failed_nodes(&self, row: &QueueEntry) {
-        let is_reported = || {
+        let is_explained = || {
             Subject::of_recorded(&row.last_reply, false)
-                .is_some_and(|about| self.blames_node(about))
+                .is_some_and(|about| self.blames_node(about) || self.lacks_its_domain(about))
         };
-        if !row.round.waits_for(self.me()) || is_reported() || self.level() < level::ROUNDS {
+        if !row.round.waits_for(self.me()) || is_explained() || self.level() < level::ROUNDS {
             return;
         }
         // This node got the same answer, so the server has recovered from a fault of its own.
@@ -160,9 +160,15 @@ impl DeliveryState {
     fn blames_node(&self, about: Subject) -> bool {
         match about {
             Subject::Us(Demand::OwnSender | Demand::Unclear) => false,
+            _ if self.lacks_its_domain(about) => false,
             Subject::Us(_) => about.concerns_all_mail() || !self.is_external,
             _ => false,
         }
+    }
+
+    /// Whether a customer's server denies relaying for its own domain. That is its own fault, whichever node asks.
+    fn lacks_its_domain(&self, about: Subject) -> bool {
+        about == Subject::Us(Demand::OwnDomain) && !self.is_external
     }
 
     pub(super) fn server_for_operators(&self) -> &str {

@@ -152,6 +152,7 @@ impl<'a> SessionFilters<'a> {
             proof: holdfast_mail::Proof::Proven,
             results: String::new(),
             spam_status: None,
+            relies_on_spf: false,
         };
         Ok(Some(Authentication {
             spam_status: Some(status),

@@ -366,6 +366,45 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { with_inbox_commands
     body: None; repeat: Repeat::Safe;
     apply: |tx| zone::skipped::note(tx, domain, *key, reason);
 
+    /// The feed of `server` has brought these recipient lists in sync.
+    RecordFedLists = "record_fed_lists" {
+        server: String,
+        domains: Vec<Domain>,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| feed::record_lists(tx, server, domains);
+
+    /// The feed of `server` has run to its end.
+    RecordFeedRun = "record_feed_run" {
+        server: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| feed::record_run(tx, server);
+
+    /// The operators get one notice that the feed of `server` has stopped. It names `domain` as an example.
+    AnnounceSilentFeed = "announce_silent_feed" {
+        server: String,
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| feed::announce_silence(tx, server, domain);
+
+    /// No further run of this feed is expected.
+    EndFeed = "end_feed" {
+        server: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit: format!("the feed of {server} has ended");
+    apply: |tx| feed::end(tx, server);
+
+    /// No feed is expected to update the domain's recipient list any more.
+    ForgetFedList = "forget_fed_list" {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: "no feed updates the recipients any more".to_owned();
+    apply: |tx| feed::forget_list(tx, domain);
+
     /// Queue a notice about each event for each target. Skips a domain that has changed since the node looked at it.
     Announce = "announce" {
         announcements: Vec<Announcement>,

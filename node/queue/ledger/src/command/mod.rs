@@ -28,8 +28,8 @@ use crate::customers::issuer::apply::Chooser;
 use crate::customers::issuer::{self, IssuerId, SignIn, Subject};
 use crate::customers::notice::{Announcement, Target, announce, shown_address, target};
 use crate::customers::{
-    account, audit, brand, cancellation, colleague, erasure, inbox, notice, order, outage_mail,
-    plan, server_change, signing, source, suspension, zone,
+    account, audit, brand, cancellation, colleague, erasure, feed, inbox, notice, order,
+    outage_mail, plan, server_change, signing, source, suspension, zone,
 };
 use crate::mail::accept::{cancel, repeated_message};
 use crate::mail::domain::merge;

@@ -7,6 +7,7 @@ pub(crate) mod brand;
 pub(crate) mod cancellation;
 pub mod colleague;
 pub(crate) mod erasure;
+pub mod feed;
 pub mod inbox;
 pub mod issuer;
 pub mod notice;

@@ -176,6 +176,11 @@ fields! {
         Self::RequestAddressConfirmations: CONFIRMED_ADDRESSES(domain, account, names, addresses, hashes);
         Self::ConfirmPrivateAddress: CONFIRMED_ADDRESSES(domain, name, address, hash);
         Self::CountInboxGuess: CONFIRMED_ADDRESSES(hash);
+        Self::RecordFedLists: FEED_RECORDS(server, domains);
+        Self::RecordFeedRun: FEED_RECORDS(server);
+        Self::AnnounceSilentFeed: FEED_RECORDS(server, domain);
+        Self::EndFeed: FEED_RECORDS(server);
+        Self::ForgetFedList: FEED_RECORDS(domain);
     }
 }
 

@@ -301,6 +301,15 @@ pub const CONFIRMED_ADDRESSES: u32 = 11;
 /// A short probation keeps the day after an outage.
 pub const SHORT_PROBATIONS: u32 = 11;
 
+/// An envelope says whether its message passes DMARC by SPF alone.
+pub const SPF_ONLY_MAIL: u32 = 11;
+
+/// The report on an outage quotes the most frequent refusal.
+pub const QUOTED_REPLIES: u32 = 11;
+
+/// The cluster records the runs of feeds (`customers/feed.rs`).
+pub const FEED_RECORDS: u32 = 11;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < WRITERS {
@@ -314,6 +323,9 @@ pub fn fit(envelope: &mut Envelope, level: u32) {
     }
     if level < SENDER_CHECKS {
         envelope.authentication = None;
+    }
+    if let Some(checked) = &mut envelope.authentication {
+        checked.relies_on_spf &= level >= SPF_ONLY_MAIL;
     }
     if let Some(checked) = envelope.authentication.as_mut().filter(|_| level < FATES) {
         checked.proof = wire::implied_proof(checked.proof == Proof::Proven, &checked.results);

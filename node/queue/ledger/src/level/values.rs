@@ -41,7 +41,7 @@ fields! {
     Recipient { Self: FIRST(address, notify, orcpt); }
     Notify { Self: FIRST(success, failure, delay); }
     BodyRef { Self: FIRST(id, len, digest); }
-    Authentication { Self: SENDER_CHECKS(results, spam_status, proof = of_proof(*proof, results)); }
+    Authentication { Self: SENDER_CHECKS(results, spam_status, proof = of_proof(*proof, results)), SPF_ONLY_MAIL(relies_on_spf); }
     Summary { Self: INBOXES(from_name, from_address, to, subject, has_attachments); }
     Origin {
         Self: FINGERPRINTS(fingerprint, node, client_may_be_gone, besides, primary_may_have_it),
@@ -116,7 +116,7 @@ fields! {
         Self: EVENTS(id, kind = of_enum::<EventKind>(*kind), domain, at_ms, since_ms, until_ms, outage, queued,
                 delivered, undelivered, expired, percent, reason, fix, server, account),
             ACCEPTANCE_HISTORY(refused), ALARMS(alarms), LASTING_PREPARATION(people),
-            ANSWER_LOG(refused_senders, accepted_senders, unknown_mailboxes, unknown);
+            ANSWER_LOG(refused_senders, accepted_senders, unknown_mailboxes, unknown), QUOTED_REPLIES(reply);
     }
     holdfast_proto::ledger::UnknownMailbox { Self: ANSWER_LOG(name, messages); }
     // The last two fields came with level 7, but only `apply` sets them.
@@ -153,7 +153,8 @@ variants! {
         DeliveryPaused, PauseReminder, DeliveryResumed, ServerChangeRequested, ServerChangeCancelled, ServerChanged,
         ColleagueJoined), SINGLE_SIGN_ON(IssuerChosen, IssuerRemoved), ALARMS(AlarmRaised, AlarmReminder, AlarmCleared),
         LASTING_PREPARATION(AddressesWait, FeedFailed), ISSUER_CHECKS(IssuerFailed, IssuerUnused),
-        MOVED_SERVERS(ServerMoved), ZONE_FACTS(FirstMxChanged, DomainSkipped), ENDED_ACCESS(TokensEnded);
+        MOVED_SERVERS(ServerMoved), ZONE_FACTS(FirstMxChanged, DomainSkipped), ENDED_ACCESS(TokensEnded),
+        FEED_RECORDS(FeedSilent, ListOutdated);
 }
 
 impl NeedsLevel for PickupAcl {

@@ -42,6 +42,7 @@ keys! {
     retired: RETIRED,
     former_owner: FORMER_OWNERS,
     source: SOURCES,
+    fed_list: FED_LISTS,
     signing_keys: SIGNING_KEYS,
     waiting_key: WAITING_KEYS,
     server_change: SERVER_CHANGES,
@@ -315,4 +316,8 @@ pub(crate) fn sent_mail(seq: Seq) -> Vec<u8> {
 
 pub(crate) fn in_sent_list(domain: &Domain, seq: Seq) -> Vec<u8> {
     in_queue(SENT_LISTS, domain, seq)
+}
+
+pub(crate) fn feed(server: &str) -> Vec<u8> {
+    [FEEDS, server.as_bytes()].concat()
 }

@@ -104,6 +104,8 @@
 //! | 63   | alarms           |                      | `AlarmsRow`         | a restore |
 //! | 64   | shared settings  |                      | `SharedSettingsRow` | for ever |
 //! | 65   | skipped domains  |                      | `SkippedDomainsRow` | for ever |
+//! | 66   | feeds            | server               | `FeedRow`           | for ever |
+//! | 67   | fed lists        | domain 00            | `FedListRow`        | ForgetFedList, or RemoveDomain |
 //! | 70   | erasing          | domain 00            | `ErasingRow`        | the last ContinueErasure |
 //! | 71   | erased           | domain 00            | `ErasedRow`         | for ever: a node that was away needs the name |
 //! | 72   | wiped            | node                 | `LogPointRow`       | RemoveMember |
@@ -232,6 +234,8 @@ pub(crate) const READINESS: &[u8] = &[0x62];
 pub(crate) const ALARMS: &[u8] = &[0x63];
 pub(crate) const SHARED_SETTINGS: &[u8] = &[0x64];
 pub(crate) const SKIPPED_DOMAINS: &[u8] = &[0x65];
+pub(crate) const FEEDS: &[u8] = &[0x66];
+const FED_LISTS: &[u8] = &[0x67];
 pub(crate) const ERASING: &[u8] = &[0x70];
 pub(crate) const ERASED: &[u8] = &[0x71];
 pub(crate) const WIPED: &[u8] = &[0x72];

@@ -157,6 +157,7 @@ fn authentication_to(checked: &Authentication) -> proto::Authentication {
         proven,
         results: checked.results.clone(),
         spam_status: checked.spam_status.clone(),
+        relies_on_spf: checked.relies_on_spf,
         proof: if is_implied {
             0
         } else {
@@ -173,6 +174,7 @@ fn authentication_from(checked: proto::Authentication) -> Result<Authentication,
         },
         results: checked.results,
         spam_status: checked.spam_status,
+        relies_on_spf: checked.relies_on_spf,
     })
 }
 

@@ -26,6 +26,7 @@ pub(crate) fn commands() -> Vec<Command> {
                     proof: holdfast_mail::Proof::Proven,
                     results: "mx1.example; spf=pass".to_owned(),
                     spam_status: None,
+                    relies_on_spf: false,
                 }),
                 ..plain_envelope()
             },
@@ -36,6 +37,7 @@ pub(crate) fn commands() -> Vec<Command> {
                     proof: holdfast_mail::Proof::Proven,
                     results: String::new(),
                     spam_status: Some("No, score=0.10".to_owned()),
+                    relies_on_spf: false,
                 }),
                 ..plain_envelope()
             },

@@ -320,6 +320,7 @@ impl Stage {
                         proof,
                         results: format!("mx.example; spf={spf}"),
                         spam_status: None,
+                        relies_on_spf: false,
                     });
                 }
                 _ => panic!("no such option: {option:?}"),

@@ -22,6 +22,7 @@ fn each_case_has_its_level_whatever_the_message_claims() {
             } else {
                 Proof::Proven
             },
+            relies_on_spf: false,
             results: format!("mx.example; {results}"),
             spam_status: Some(
                 if more == "spam" {

@@ -2,18 +2,25 @@
 //!
 //! One node checks the primary of a domain: the first in rank. If it does not report in time, the next one does.
 //! Domains with the same server and route share one check, because a provider has thousands of domains on a server.
+//!
+//! A domain is checked at once if another domain of its server has found the opposite of its own last result.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_ledger::query::{self, DomainRecord, Reach};
+use holdfast_ledger::{KvError, KvRead, Primary};
 use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_smtp::PORT;
 
 use super::server::Server;
 use holdfast_context::rank::rank;
 
 /// Each node waits this much longer than the one before it in rank. That is enough for a check by all nodes.
 const RANK_DELAY: Duration = Duration::from_secs(60);
+
+/// How long a server's change is news for its other domains. A node of any rank checks them within that time.
+const NEWS_FOR: Duration = Duration::from_secs(5 * 60);
 
 /// One session with a server, for all its domains that are due.
 #[derive(Debug)]
@@ -34,20 +41,41 @@ pub(super) fn checks(
     members: &[NodeId],
     now: Timestamp,
 ) -> Result<Vec<Check>, KvError> {
-    let mut checks: Vec<Check> = Vec::new();
-    let mut indices: HashMap<Server, usize> = HashMap::new();
+    if !members.contains(&me) {
+        return Ok(Vec::new());
+    }
+    let mut domains = Vec::new();
+    let mut changes = ServerChanges::default();
     for record in query::all_domains(view) {
         let record = record?;
-        let Some(rank) = rank(&record.name, me, members) else {
-            return Ok(Vec::new());
-        };
-        let policy = query::policy(view, &record.name)?;
         let last = query::reach(view, &record.name)?;
-        let wait_max = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
+        if let Some(last) = last.as_ref().filter(|it| now.since(it.since) < NEWS_FOR) {
+            changes.add(view, &record, last)?;
+        }
+        domains.push((record, last));
+    }
+    let mut checks: Vec<Check> = Vec::new();
+    let mut indices: HashMap<Server, usize> = HashMap::new();
+    for (record, last) in domains {
+        let rank = rank(&record.name, me, members).unwrap_or_default();
+        let policy = query::policy(view, &record.name)?;
         let due = match &last {
-            Some(last) => last.at.plus(policy.probe).plus(wait_max),
-            None => record.created_at.plus(wait_max),
+            None => record.created_at,
+            // No node delivers during a pause, so only these checks see the end of the outage.
+            Some(last)
+                if last.down.is_some()
+                    && policy.pause().is_some()
+                    && query::pending(view, &record.name)? > 0 =>
+            {
+                last.at
+            }
+            Some(last) => {
+                let periodic = last.at.plus(policy.probe);
+                let news = changes.contradiction(view, &record, last)?;
+                news.map_or(periodic, |at| at.min(periodic))
+            }
         };
+        let due = due.plus(RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX)));
         if policy.signed_in_only || now < due {
             continue;
         }
@@ -70,9 +98,66 @@ pub(super) fn checks(
     Ok(checks)
 }
 
+/// When a domain has last found each server down, and when up, after it had found the opposite.
+#[derive(Default)]
+struct ServerChanges {
+    down: HashMap<Primary, Timestamp>,
+    up: HashMap<Primary, Timestamp>,
+}
+
+impl ServerChanges {
+    fn add(
+        &mut self,
+        view: &dyn KvRead,
+        record: &DomainRecord,
+        last: &Reach,
+    ) -> Result<(), KvError> {
+        let changes = if last.down.is_some() {
+            &mut self.down
+        } else {
+            &mut self.up
+        };
+        if let Some(host) = first_host(view, record)? {
+            let at = changes.entry(host).or_default();
+            *at = last.since.max(*at);
+        }
+        Ok(())
+    }
+
+    /// When another domain of the server found the opposite of `last`, if that is newer.
+    fn contradiction(
+        &self,
+        view: &dyn KvRead,
+        record: &DomainRecord,
+        last: &Reach,
+    ) -> Result<Option<Timestamp>, KvError> {
+        let opposite = if last.down.is_some() {
+            &self.up
+        } else {
+            &self.down
+        };
+        if opposite.is_empty() {
+            return Ok(None);
+        }
+        let at = first_host(view, record)?.and_then(|host| opposite.get(&host).copied());
+        Ok(at.filter(|at| *at > last.at))
+    }
+}
+
+/// The host that the domain's mail goes to first. `None`: its MX records were not read yet.
+fn first_host(view: &dyn KvRead, record: &DomainRecord) -> Result<Option<Primary>, KvError> {
+    if !query::route(view, &record.name)?.by_mx {
+        return Ok(Some(record.primary.clone()));
+    }
+    let zone = query::zone(view, &record.name)?.and_then(|it| it.zone);
+    let host = zone.and_then(|it| it.first_mx.into_iter().next());
+    Ok(host.map(|host| Primary { host, port: PORT }))
+}
+
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::{Batch, Command, MemoryKv, Primary, Reply, Route, RouteTls, apply_batch};
+    use holdfast_fixtures::ledger::TestState;
+    use holdfast_ledger::{Batch, Command, MemoryKv, Reply, Route, RouteTls, apply_batch, level};
 
     use super::*;
 
@@ -146,6 +231,45 @@ mod tests {
         set(&mut kv, "e.test", "mail.other.test");
         assert_eq!(check.server.is_of(&kv, &domain("a.test")), Ok(true));
         assert_eq!(check.server.is_of(&kv, &domain("e.test")), Ok(false));
+    }
+
+    /// The names that are due a second later.
+    fn due_next(state: &mut TestState) -> Vec<String> {
+        state.pass(Duration::from_secs(1));
+        due(&state.kv, &[ME], state.now.0 / 1000).concat()
+    }
+
+    #[test]
+    fn the_other_domains_of_a_server_are_checked_once_when_one_finds_it_down_or_up() {
+        let mut state = TestState::at_level(level::NEWEST);
+        for name in ["a.test", "b.test", "elsewhere.test"] {
+            state.add(name);
+        }
+        set(&mut state.kv, "elsewhere.test", "mail.other.test");
+        for name in ["a.test", "b.test", "elsewhere.test"] {
+            state.observe(name, true);
+        }
+        assert!(due_next(&mut state).is_empty());
+        for (of_a, of_b) in [(false, false), (true, true), (false, true)] {
+            state.observe("a.test", of_a);
+            assert_eq!(due_next(&mut state), ["b.test"]);
+            state.observe("b.test", of_b);
+            assert!(due_next(&mut state).is_empty(), "{of_a} {of_b}");
+        }
+    }
+
+    #[test]
+    fn a_paused_domain_with_mail_is_checked_in_each_pass_while_its_server_is_down() {
+        let mut state = TestState::at_level(level::NEWEST);
+        state.add("a.test");
+        state.observe("a.test", false);
+        let (domain, until) = (domain("a.test"), state.now.plus(Duration::from_secs(3600)));
+        state.enter(Command::PauseDelivery { domain, until });
+        assert!(due_next(&mut state).is_empty());
+        state.accept("a.test");
+        assert_eq!(due_next(&mut state), ["a.test"]);
+        state.observe("a.test", true);
+        assert!(due_next(&mut state).is_empty());
     }
 
     #[test]

@@ -49,6 +49,8 @@ pub(super) struct Judged {
     /// The message does not pass a policy of `reject` or `quarantine`.
     pub(super) fails_enforcement: bool,
     outcome: Outcome,
+    /// The message passes such a policy, but not without SPF.
+    pub(super) relies_on_spf: bool,
     pub(super) author: Option<Domain>,
 }
 
@@ -74,14 +76,22 @@ impl Authors {
                 Ok(None) => Outcome::NoPolicy,
                 Err(DnsFailed) => Outcome::DnsFailed,
             };
-            let failed = policy
-                .ok()
-                .flatten()
-                .filter(|_| outcome >= Outcome::Undecided);
+            let policy = policy.ok().flatten();
+            let forwarded = Proofs {
+                spf: None,
+                ..*proofs
+            };
+            let fails_forwarded = |policy: &Policy| {
+                policy.is_enforcing() && forwarded.outcome(policy) == Outcome::Fail
+            };
+            let relies_on_spf =
+                outcome == Outcome::Pass && policy.as_ref().is_some_and(fails_forwarded);
+            let failed = policy.filter(|_| outcome >= Outcome::Undecided);
             Judged {
                 is_rejected: failed.as_ref().is_some_and(|policy| policy.rejects),
                 fails_enforcement: failed.as_ref().is_some_and(Policy::is_enforcing),
                 outcome,
+                relies_on_spf,
                 author: Some(author),
             }
         });
@@ -89,12 +99,14 @@ impl Authors {
             is_rejected: true,
             fails_enforcement: true,
             outcome: Outcome::Undecided,
+            relies_on_spf: false,
             author: Some(author),
         });
         judged.chain(beyond_limit).max().unwrap_or(Judged {
             is_rejected: false,
             fails_enforcement: false,
             outcome: Outcome::NoPolicy,
+            relies_on_spf: false,
             author: None,
         })
     }

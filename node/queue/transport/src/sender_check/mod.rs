@@ -138,6 +138,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> SenderVerdict {
             proof: evidence.proof(),
             results,
             spam_status: None,
+            relies_on_spf: dmarc.relies_on_spf,
         },
         results: [("spf", spf.word()), ("dkim", dkim), ("dmarc", dmarc.word())],
         fails_enforcing_dmarc: dmarc.fails_enforcement,

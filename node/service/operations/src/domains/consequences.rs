@@ -9,6 +9,7 @@ use holdfast_mail::readable::{count, span_in_words};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::explain::{BY_MX, primary_text};
+use super::feeds::silence;
 use super::lifetime::dry_run::DryRun;
 
 pub(super) async fn of_domain(
@@ -61,6 +62,16 @@ fn sentences(
     ];
     if let Some((user, _)) = old_login.filter(|_| is_moved && new_login.is_none()) {
         says.push(login_ends(domain, &user));
+    }
+    if is_moved
+        && let Some((_, feed)) = silence::expected_feed(view, domain, &new)?
+        && feed.server != to
+    {
+        says.push(format!(
+            "Its list of recipients came from the feed of {}. If no feed updates it for a day, the domain shows \
+             list_outdated.",
+            feed.server
+        ));
     }
     if old.reading == Reading::On && new.reading != Reading::On {
         says.push(inboxes_end(1, links(view, domain, now)?));

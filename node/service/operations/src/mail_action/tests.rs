@@ -101,6 +101,7 @@ impl World {
                 proof,
                 results: "mx.example; spf=fail".to_owned(),
                 spam_status: None,
+                relies_on_spf: false,
             }),
             ..Envelope::new(body, recipients.collect())
         };

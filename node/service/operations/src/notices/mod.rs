@@ -50,6 +50,8 @@ pub fn event_type(event: &Event) -> &'static str {
         EventKind::ServerMoved => "server.moved",
         EventKind::FirstMxChanged => "domain.first_mx_changed",
         EventKind::DomainSkipped => "domain.skipped",
+        EventKind::FeedSilent => "feed.silent",
+        EventKind::ListOutdated => "recipients.outdated",
         EventKind::AddressesWait => "people.addresses_wait",
         EventKind::FeedFailed => "people.fetch_failed",
         EventKind::AlarmRaised => "cluster.fault",

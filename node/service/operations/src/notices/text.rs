@@ -10,6 +10,7 @@ use holdfast_mail::released::{finding_for_customers, without_error_numbers};
 
 use super::alarm_text;
 use crate::domains::explain::primary_text;
+use crate::domains::feeds::silence::FeedGap;
 use crate::domains::state::addresses_wait;
 
 /// The most events that a summary lists.
@@ -87,7 +88,10 @@ pub(crate) fn subject(event: &Event) -> String {
         EventKind::ServerRefuses => format!("The mail server of {name} refuses the backup servers"),
         EventKind::DeliveryStalled => format!("Queued mail of {name} is not being delivered"),
         EventKind::Unprotected => format!("{name} is no longer protected"),
-        EventKind::SourceFailed => format!("The list of recipients of {name} is not up to date"),
+        EventKind::FeedSilent => format!("The feed of {} has stopped", event.reason),
+        EventKind::SourceFailed | EventKind::ListOutdated => {
+            format!("The list of recipients of {name} is not up to date")
+        }
         EventKind::Protected => format!("{name} is protected again"),
         EventKind::DeliveryPaused => format!("Delivery for {name} is paused"),
         EventKind::PauseReminder => format!("Delivery for {name} is still paused"),
@@ -201,7 +205,11 @@ fn paragraphs(event: &Event) -> Vec<String> {
                 count(event.refused, "message")
             )
         }
-        EventKind::ServerRefuses | EventKind::DeliveryStalled => {
+        EventKind::ServerRefuses => format!(
+            "The server has refused mail from the backup servers since {from}. That mail is kept, and tried again until \
+             it expires."
+        ),
+        EventKind::DeliveryStalled => {
             format!("No queued mail has arrived since {from}. {queued}")
         }
         EventKind::Unprotected => {
@@ -209,6 +217,12 @@ fn paragraphs(event: &Event) -> Vec<String> {
         }
         EventKind::SourceFailed => format!(
             "The list could not be fetched since {from}. The old list stays, and no recipient is rejected permanently."
+        ),
+        EventKind::ListOutdated => format!("The list was last updated at {from}."),
+        EventKind::FeedSilent => format!(
+            "The feed has not run since {from}. Its new domains, and new mailboxes of {name} and its other domains, have \
+             no backup. {}.",
+            FeedGap::Silent { is_announced: true }.advice(&event.reason, &name)
         ),
         EventKind::Protected => "Mail is kept safe again while the mail server is down.".to_owned(),
         EventKind::DeliveryPaused | EventKind::PauseReminder => format!(
@@ -297,6 +311,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
             EventKind::ServerBack
                 | EventKind::BacklogDelivered
                 | EventKind::TokensEnded
+                | EventKind::FeedSilent
                 | EventKind::IssuerChosen
                 | EventKind::IssuerRemoved
         );
@@ -344,6 +359,9 @@ fn outage_report(event: &Event) -> Vec<String> {
             Vec::from_iter(named.chain(more)).join(", ")
         ));
     }
+    if !event.reply.is_empty() {
+        paragraphs.push(format!("The most frequent reply: {}", plain(&event.reply)));
+    }
     if event.refused > 0 {
         paragraphs.push(
             "Spam and mistyped addresses need no action. If the server should accept some of this mail, fix the server, \
@@ -370,7 +388,7 @@ fn path(event: &Event) -> String {
         | EventKind::Protected
         | EventKind::ServerMoved
         | EventKind::FirstMxChanged => "/dns",
-        EventKind::SourceFailed => "/recipients",
+        EventKind::SourceFailed | EventKind::ListOutdated | EventKind::FeedSilent => "/recipients",
         EventKind::DeliveryPaused
         | EventKind::PauseReminder
         | EventKind::ServerChangeRequested

@@ -315,6 +315,7 @@ fn data(event: &Event, text: &Text) -> Value {
                 let unknown = event.unknown.iter();
                 let unknown = unknown.map(|it| json!({"name": it.name, "messages": it.messages}));
                 fields.extend([refused, ("unknown_mailboxes", unknown.collect())]);
+                fields.push(("reply", json!(event.reply)));
             }
             fields
         }
@@ -339,8 +340,10 @@ fn data(event: &Event, text: &Text) -> Value {
         | EventKind::FirstMxChanged
         | EventKind::DomainSkipped
         | EventKind::SourceFailed
+        | EventKind::ListOutdated
         | EventKind::FeedFailed
         | EventKind::IssuerFailed => vec![reason],
+        EventKind::FeedSilent => vec![("server", json!(event.reason))],
         EventKind::AddressesWait => vec![("people", json!(event.people))],
         EventKind::DeliveryPaused | EventKind::PauseReminder | EventKind::DeliveryResumed => {
             vec![("until", time(event.until_ms)), queued]

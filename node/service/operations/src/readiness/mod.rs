@@ -66,7 +66,7 @@ pub fn check<'a>(
             attempt(
                 &[Inbound],
                 obstacle,
-                inbound::check(cluster, server).boxed()
+                inbound::check(cluster, &nodes, server).boxed()
             ),
             attempt(
                 &[Port25],

@@ -3,7 +3,7 @@
 //! The ledger remembers what was announced, so another leader goes on where this one stops. Only the time for which
 //! a problem has lasted is kept here. A new leader waits that time again.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use holdfast_cluster::random_id;
@@ -14,6 +14,7 @@ use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
 
 use super::unanswered_mail::UnansweredMail;
 use super::{Change, changes, outage_events};
+use crate::domains::feeds::silence::FeedGap;
 use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem, stall};
 
 const GIVE_INBOXES: &str =
@@ -29,7 +30,7 @@ const DIGEST_EVERY: Duration = Duration::from_secs(86_400);
 const REFUSED_COUNTED_MAX: usize = 1_000;
 
 /// The events about problems that last. Each is made once, until its problem is over.
-const LASTING: [EventKind; 12] = [
+const LASTING: [EventKind; 13] = [
     EventKind::Unprotected,
     EventKind::QuotaFull,
     EventKind::QuotaHigh,
@@ -42,6 +43,7 @@ const LASTING: [EventKind; 12] = [
     EventKind::IssuerFailed,
     EventKind::IssuerUnused,
     EventKind::ServerMoved,
+    EventKind::ListOutdated,
 ];
 
 type Differences = HashMap<(Domain, EventKind), Timestamp>;
@@ -54,6 +56,8 @@ pub(super) struct News {
     differences: Differences,
     found: Vec<Announcement>,
     unanswered_mail: UnansweredMail,
+    /// The servers whose silent feeds the current survey has found.
+    silent_feeds: HashSet<String>,
     /// Pauses, changes of a primary and stalls whose time has come, refused mail to keep, and mail to queue again.
     pub(super) due: Vec<Command>,
 }
@@ -62,6 +66,7 @@ impl News {
     /// Ends a survey, and returns what it has found to announce.
     pub(super) fn take(&mut self) -> Vec<Announcement> {
         self.before = std::mem::take(&mut self.differences);
+        self.silent_feeds.clear();
         std::mem::take(&mut self.found)
     }
 
@@ -78,6 +83,7 @@ impl News {
         self.due.extend(state.keep_commands.iter().cloned());
         self.due
             .extend(self.unanswered_mail.due(view, domain, now)?);
+        self.note_silent_feed(domain, state);
         let known = query::announced(view, domain)?;
         let mut new = Announcement {
             domain: domain.clone(),
@@ -115,6 +121,24 @@ impl News {
         Ok(())
     }
 
+    /// A feed that has stopped makes one notice, however many domains it had.
+    fn note_silent_feed(&mut self, domain: &Domain, state: &DomainState) {
+        for problem in &state.problems {
+            if let Kind::ListOutdated { server, gap } = &problem.kind
+                && *gap
+                    == (FeedGap::Silent {
+                        is_announced: false,
+                    })
+                && self.silent_feeds.insert(server.clone())
+            {
+                self.due.push(Command::AnnounceSilentFeed {
+                    server: server.clone(),
+                    domain: domain.clone(),
+                });
+            }
+        }
+    }
+
     fn of_problems(
         &mut self,
         view: &dyn KvRead,
@@ -128,6 +152,11 @@ impl News {
                 .iter()
                 .position(|kind| event_of(&problem.kind) == Some(*kind))
         };
+        // A primary that is down is not stalled. If that restarted the wait, a flapping one would get no notice.
+        let stall = (new.domain.clone(), EventKind::DeliveryStalled);
+        if let Some(since) = self.before.get(&stall).filter(|_| state.down().is_some()) {
+            self.differences.insert(stall, *since);
+        }
         let known = (0..LASTING.len()).filter(|at| new.raised.contains(&LASTING[*at]));
         for (at, change) in changes(known, &state.problems, topic_of) {
             let kind = LASTING[at];
@@ -195,6 +224,10 @@ fn event_of(problem: &Kind) -> Option<EventKind> {
         Kind::IssuerFailed { .. } => EventKind::IssuerFailed,
         Kind::IssuerUnused => EventKind::IssuerUnused,
         Kind::Moved { .. } => EventKind::ServerMoved,
+        Kind::ListOutdated {
+            gap: FeedGap::LeftFeed,
+            ..
+        } => EventKind::ListOutdated,
         _ => return None,
     })
 }
@@ -251,8 +284,8 @@ fn of_problem(
         | Kind::IssuerFailed { why } => event.reason.clone_from(why),
         Kind::AddressesWait { people } => event.people = *people,
         Kind::IssuerUnused => {}
-        // Only an operator can follow the move, and a customer can pass the command on.
-        Kind::Moved { .. } => {
+        // Only an operator can act, and a customer can pass the command on.
+        Kind::Moved { .. } | Kind::ListOutdated { .. } => {
             event.reason = problem.kind.what(seen).to_string();
             event.fix = problem.kind.fix(domain, Audience::Operator);
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_ledger::customers::notice::{Event, EventKind, UnknownMailbox};
 use holdfast_ledger::{KvError, KvRead, Outage, State, level, query};
-use holdfast_mail::answer::MailboxState;
+use holdfast_mail::answer::{MailboxState, likeness};
 use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_transport::primary::real_mail::RealMail;
 
@@ -85,7 +85,8 @@ fn is_answered(
     Ok(true)
 }
 
-/// Adds how many messages of the outage are still refused, and which mailboxes the server has called unknown.
+/// Adds how many messages of the outage are still refused, the most frequent reply, and which mailboxes the server has
+/// called unknown.
 fn add_refusals(
     view: &dyn KvRead,
     domain: &Domain,
@@ -94,6 +95,8 @@ fn add_refusals(
 ) -> Result<(), KvError> {
     let level = query::level(view)?;
     let mut unknown = BTreeMap::<String, u64>::new();
+    // The number of replies that differ only in names and ids, and the first of them.
+    let mut replies = BTreeMap::<u32, (u64, String)>::new();
     let refused = query::in_order(None, |after, limit| {
         query::refused_after(view, domain, after, limit)
     });
@@ -125,9 +128,15 @@ fn add_refusals(
                     .entry(to.address.local().to_lowercase())
                     .or_default() += 1;
             }
+            if reply.starts_with('5') {
+                replies.entry(likeness(&reply)).or_insert((0, reply)).0 += 1;
+            }
         }
     }
     event.refused = event.refused.min(event.queued);
+    if level >= level::QUOTED_REPLIES {
+        event.reply = replies.into_values().max().unwrap_or_default().1;
+    }
     if level >= level::ANSWER_LOG {
         let mut unknown = Vec::from_iter(unknown);
         unknown.sort_by_key(|(_, messages)| Reverse(*messages));

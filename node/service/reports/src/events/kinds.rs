@@ -131,6 +131,8 @@ kinds! {
     RECIPIENTS_UNKNOWN = "recipients_unknown", "recipients_unknown_no_more", "";
     /// The list of recipients could not be fetched.
     SOURCE_FAILED = "source_failed", "source_failed_no_more", "";
+    /// The feed that updated the list of recipients no longer does.
+    LIST_OUTDATED = "list_outdated", "list_outdated_no_more", "";
     /// The quota is 80 % full.
     QUOTA_HIGH = "quota_high", "quota_high_no_more", "";
     /// The quota is full, so the domain accepts no more mail.

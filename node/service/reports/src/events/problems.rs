@@ -47,6 +47,7 @@ impl Topic {
             Kind::Unprotected { .. } => Self::Other(kinds::UNPROTECTED),
             Kind::Unchecked { .. } => Self::Other(kinds::ZONE_UNCHECKED),
             Kind::SourceFailed { .. } => Self::Other(kinds::SOURCE_FAILED),
+            Kind::ListOutdated { .. } => Self::Other(kinds::LIST_OUTDATED),
             Kind::AddressesWait { .. } => Self::Other(kinds::ADDRESSES_WAIT),
             Kind::FeedFailed { .. } => Self::Other(kinds::FEED_FAILED),
             Kind::IssuerFailed { .. } => Self::Other(kinds::ISSUER_FAILED),

@@ -567,6 +567,7 @@ fn envelope(choices: &mut Choices<'_>, now: u64) -> Envelope {
             proof: proof(choices),
             results: String::new(),
             spam_status: None,
+            relies_on_spf: false,
         }),
         ..Envelope::new(body, recipients)
     }

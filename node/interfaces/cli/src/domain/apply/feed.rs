@@ -1,12 +1,12 @@
 //! `holdfast domain apply --feed`: keeps the domains and recipients of one mail server in sync.
 //!
-//! It runs from cron, so it prints only changes and faults. `operations/src/domains/server_feed.rs` decides what becomes
+//! It runs from cron, so it prints only changes and faults. `operations/src/domains/feeds/sync.rs` decides what becomes
 //! of each domain.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_admin_proto::{DomainFeedReply, DomainFeedRequest};
+use holdfast_admin_proto::{DomainFeedReply, DomainFeedRequest, FeedRunRequest};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::explain::primary_text;
 use holdfast_operations::domains::names::parse_primary;
@@ -24,6 +24,9 @@ use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
 const NOTHING_CHANGED: &str = "nothing was changed";
+
+/// The domains in one request that records a run.
+const RECORDED_AT_ONCE: usize = 1_000;
 
 pub(super) async fn run(
     global: &Global,
@@ -45,17 +48,20 @@ pub(super) async fn run(
             name: domain.to_string(),
             primary: primary.clone(),
             names: Vec::new(),
+            plan: asked.plan.clone(),
             confirm_removal: asked.confirm_removal,
             dry_run: asked.dry_run,
         };
         sync(client.clone(), Arc::clone(&feed), domain, request)
     }));
     let mut totals = FeedTotals::default();
+    let mut in_sync = Vec::new();
     let mut stopped = Ok(());
     while let Some(result) = results.next().await {
         match result {
             Ok((domain, Ok(reply))) => {
                 totals.add(&reply);
+                in_sync.extend(reply.skipped.is_empty().then(|| domain.to_string()));
                 print_domain(&domain, &reply, &feed, asked.dry_run, output)?;
             }
             Ok((_, Err(fault))) => {
@@ -68,6 +74,8 @@ pub(super) async fn run(
     stopped?;
     if asked.dry_run {
         print_departed(&client, &feed, &primary, output).await?;
+    } else {
+        record_run(client, &primary, in_sync).await?;
     }
     if asked.dry_run || totals.added + totals.changed > 0 {
         for sentence in feed.left_out.sentences() {
@@ -78,6 +86,26 @@ pub(super) async fn run(
         }
     }
     totals.result()
+}
+
+async fn record_run(
+    mut client: Client,
+    primary: &str,
+    mut rest: Vec<String>,
+) -> Result<(), Failure> {
+    loop {
+        let domains = rest.split_off(rest.len().saturating_sub(RECORDED_AT_ONCE));
+        let request = FeedRunRequest {
+            primary: primary.to_owned(),
+            domains,
+            is_last_part: rest.is_empty(),
+        };
+        let failed = "the lists are in sync, but this run was not recorded";
+        client::answer(failed, client.feed_run(request)).await?;
+        if rest.is_empty() {
+            return Ok(());
+        }
+    }
 }
 
 fn read(file: &Path) -> Result<Feed, Failure> {

@@ -40,6 +40,9 @@ pub(crate) struct Apply {
     /// feed is from
     #[arg(long, value_name = "SERVER")]
     primary: Option<String>,
+    /// With --feed, the plan of each new domain
+    #[arg(long, value_name = "NAME", requires = "feed", conflicts_with = "file")]
+    plan: Option<String>,
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,

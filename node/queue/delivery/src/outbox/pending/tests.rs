@@ -50,6 +50,7 @@ impl Ledger {
                 },
                 results: format!("mx.holdfast.example; spf={spf}"),
                 spam_status: None,
+                relies_on_spf: false,
             }),
             ..envelope(id, "joe@example.org")
         };

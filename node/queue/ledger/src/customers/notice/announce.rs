@@ -63,16 +63,37 @@ pub(crate) fn nth_event(
     Ok(())
 }
 
+/// Like [`event`], for an event of which the domain is only an example.
+pub(crate) fn event_for_operators(
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    event: Event,
+) -> Result<(), KvError> {
+    let id = event_id(tx, 0).to_wire();
+    let has_notices = queue_for(tx, &[None], domain, Event { id, ..event })?;
+    tx.effects.extend(has_notices.then_some(Effect::ReportDue));
+    Ok(())
+}
+
 /// The id of one of the events that this command causes.
 pub(crate) fn event_id(tx: &Tx<'_>, number: u64) -> MessageId {
     MessageId::new(tx.now, u128::from(number) << 64 | u128::from(tx.seq.0))
 }
 
 /// Queues a notice for each confirmed target of the domain and of the operator. Returns whether there is one.
-fn queue(tx: &mut Tx<'_>, domain: &Domain, mut event: Event) -> Result<bool, KvError> {
+fn queue(tx: &mut Tx<'_>, domain: &Domain, event: Event) -> Result<bool, KvError> {
+    queue_for(tx, &[Some(domain), None], domain, event)
+}
+
+fn queue_for(
+    tx: &mut Tx<'_>,
+    owners: &[Option<&Domain>],
+    domain: &Domain,
+    mut event: Event,
+) -> Result<bool, KvError> {
     (event.domain, event.at_ms) = (domain.to_string(), tx.now.0);
     let mut has_notices = false;
-    for owner in [Some(domain), None] {
+    for &owner in owners {
         for target in query::targets(tx.kv, owner)?
             .iter()
             .filter(|it| it.confirmed)

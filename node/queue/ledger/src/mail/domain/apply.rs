@@ -245,6 +245,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErr
     allowance::apply::forget(tx.kv, domain)?;
     tx.kv.delete(&tables::zone(domain));
     tx.kv.delete(&tables::source(domain));
+    tx.kv.delete(&tables::fed_list(domain));
     tx.kv.delete(&tables::signing_keys(domain));
     tx.kv.delete(&tables::waiting_key(domain));
     tx.kv.delete(&tables::server_change(domain));

@@ -61,6 +61,12 @@ impl AnswerLog {
         self.0.backlog_accepted_ms >= time.0
     }
 
+    /// When the primary last accepted mail that passes DMARC by SPF alone, if it has refused such mail since.
+    pub fn refuses_spf_only_since(&self) -> Option<Timestamp> {
+        let accepted_ms = self.0.spf_only_accepted_ms;
+        (accepted_ms < self.0.spf_only_refused_ms).then_some(Timestamp(accepted_ms))
+    }
+
     pub(super) fn server_has_changed(&mut self, now: Timestamp) {
         self.0.changed_ms = now.0;
     }
@@ -71,12 +77,20 @@ impl AnswerLog {
     }
 
     fn add(&mut self, at: &Moment, envelope: &Envelope, answer: &proto::Answer, kind: AnswerKind) {
+        if is_for_postmaster(envelope, answer.recipient) {
+            return;
+        }
+        match kind {
+            _ if !envelope.relies_on_spf() => {}
+            AnswerKind::Accepted => self.0.spf_only_accepted_ms = at.now.0,
+            _ => self.0.spf_only_refused_ms = at.now.0,
+        }
         let has_waited =
             envelope.received_at <= at.returned_at || has_waited_long(envelope, answer);
         let Some(domain) = envelope.proven_domain() else {
             return;
         };
-        if !(at.is_first_mx || has_waited) || is_for_postmaster(envelope, answer.recipient) {
+        if !(at.is_first_mx || has_waited) {
             return;
         }
         let new = SenderAnswer {

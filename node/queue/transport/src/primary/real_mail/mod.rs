@@ -8,9 +8,11 @@
 //! | this file | which mail is a backlog, and whether a waiting message is routine |
 //! | `holdup.rs` | why a message has not been delivered |
 //! | `refused_share.rs` | whether the server is refusing real mail |
+//! | `spf_only.rs` | whether it refuses the mail that fails DMARC once a node forwards it |
 
 mod holdup;
 mod refused_share;
+mod spf_only;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +26,7 @@ use holdfast_mail::{Domain, Envelope, Proof, Timestamp, mutant};
 
 pub use holdup::Holdup;
 pub use refused_share::RefusedShare;
+pub use spf_only::SpfOnlyRefusals;
 
 /// The oldest messages of a queue that are read to judge its server.
 pub const ROWS_MAX: usize = 1_024;
@@ -185,22 +188,27 @@ impl<'a> RealMail<'a> {
         })
     }
 
-    /// Whether such a message was refused, and is still kept. It may be queued for its next try, or deferred since.
+    /// Whether such a message was refused, and is still kept.
     fn keeps_refused(&self, is_it: impl Fn(&QueueEntry) -> bool) -> Result<bool, KvError> {
-        let (view, domain) = (self.view, self.domain);
-        let refused = query::in_order(None, |after, limit| {
-            query::refused_after(view, domain, after, limit)
-        });
-        let queued = query::in_order(None, |after, limit| {
-            query::queued(view, domain, after, limit)
-        });
-        for row in refused.take(ROWS_MAX).chain(queued.take(ROWS_MAX)) {
-            let row = row?;
-            if (row.was_refused || holdup::is_refused(&row)) && is_it(&row) {
+        for row in self.kept_refused() {
+            if is_it(&row?) {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// The oldest messages that were refused. They may be queued for their next try, or deferred since.
+    fn kept_refused(&self) -> impl Iterator<Item = Result<QueueEntry, KvError>> + '_ {
+        let refused = query::in_order(None, |after, limit| {
+            query::refused_after(self.view, self.domain, after, limit)
+        });
+        let queued = query::in_order(None, |after, limit| {
+            query::queued(self.view, self.domain, after, limit)
+        });
+        let is_other = |row: &QueueEntry| !row.was_refused && !holdup::is_refused(row);
+        let rows = refused.take(ROWS_MAX).chain(queued.take(ROWS_MAX));
+        rows.filter(move |row| !row.as_ref().is_ok_and(is_other))
     }
 
     fn backlogs(&self) -> impl DoubleEndedIterator<Item = Backlog> + '_ {

@@ -11,7 +11,7 @@ use holdfast_mail::{Timestamp, mutant};
 use super::{Backlog, ROWS_MAX, RealMail};
 
 /// So many refused sender domains are enough to tell.
-const SENDERS_MIN: usize = 5;
+pub(super) const SENDERS_MIN: usize = 5;
 
 /// The recent traffic of a first MX. A night has only spam, so a shorter time would raise false alarms.
 const RECENT: Duration = Duration::from_secs(24 * 3600);
@@ -200,7 +200,7 @@ impl RealMail<'_> {
     }
 
     /// Whether the server has just come back, and may yet accept the rest of the backlog.
-    fn awaits_backlog(&self) -> Result<bool, KvError> {
+    pub(super) fn awaits_backlog(&self) -> Result<bool, KvError> {
         let is_awaited = |backlog: Backlog| self.now.since(backlog.end()) < BACKLOG_AWAITED;
         if !self.backlogs().any(is_awaited) {
             return Ok(false);
@@ -215,7 +215,7 @@ impl RealMail<'_> {
 }
 
 impl Backlog {
-    fn end(self) -> Timestamp {
+    pub(super) fn end(self) -> Timestamp {
         match self {
             Self::Outage { until, .. } => until,
             Self::Change { at } => at,

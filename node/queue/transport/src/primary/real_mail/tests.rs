@@ -37,6 +37,8 @@ impl Customer {
                 customer.ledger.settle_all(NAME, replies);
             }
             let command = customer.share().and_then(|it| it.keep_command);
+            let spf_only = customer.read(|it| it.spf_only_refusals());
+            let command = command.or(spf_only.and_then(|it| it.keep_command));
             command.map(|command| customer.ledger.enter(command));
         }
         customer
@@ -96,6 +98,7 @@ impl Customer {
             },
             results: "n1.example; spf=checked".to_owned(),
             spam_status: None,
+            relies_on_spf: senders == Some("spf-only"),
         };
         let to = match senders {
             Some("to-postmaster") => "postmaster",
@@ -229,6 +232,49 @@ fn a_server_refuses_real_mail_if_it_refuses_most_proven_senders_where_real_mail_
             "{steps}"
         );
     }
+}
+
+#[test]
+fn a_server_that_refuses_all_mail_which_relies_on_spf_refuses_the_nodes() {
+    for (steps, expected) in [
+        ("down, 9 accepted, 5 filtered spf-only, +5, up", true),
+        ("down, 5 filtered spf-only, 500 accepted, +5, up", true),
+        ("away, 9 accepted, 5 filtered spf-only, +60, up", true),
+        (
+            "1 accepted spf-only, down, 9 accepted, 5 filtered spf-only, +5, up",
+            true,
+        ),
+        ("down, 9 accepted, 4 filtered spf-only, +5, up", false),
+        ("down, 9 accepted, 5 filtered, +5, up", false),
+        ("down, 9 accepted, 5 unknown spf-only, +5, up", false),
+        (
+            "down, 1 accepted spf-only, 9 filtered spf-only, +5, up",
+            false,
+        ),
+        ("down, 9 filtered spf-only, 1 untried, +5, up, +29", false),
+        ("9 filtered spf-only", false),
+    ] {
+        let found = Customer::after(steps).read(|it| it.spf_only_refusals());
+        assert_eq!(found.is_some(), expected, "{steps}");
+    }
+}
+
+#[test]
+fn refused_mail_that_relies_on_spf_is_kept_until_the_server_accepts_it() {
+    let backlog = |senders| format!("down, 9 accepted, 5 filtered{senders}, +5, up, +1500");
+    let kept = |steps: &str| {
+        let customer = Customer::after(steps);
+        let counts = query::counts(&customer.ledger.kv, &domain(NAME)).unwrap();
+        let found = customer.read(|it| it.spf_only_refusals());
+        (counts.messages, found.is_some())
+    };
+    assert_eq!(kept(&(backlog("") + ", retry filtered")), (0, false));
+    let refused_again = backlog(" spf-only") + ", retry filtered";
+    assert_eq!(kept(&refused_again), (5, true));
+    assert_eq!(
+        kept(&(refused_again + ", +300, retry accepted")),
+        (0, false)
+    );
 }
 
 #[test]

@@ -23,7 +23,7 @@ use holdfast_transport::primary::target::{Destination, Unreachable};
 use holdfast_transport::primary::{health, mta_sts};
 
 use crate::readiness::mx_hosts;
-pub(crate) use new_primary::{FedZone, fed_zone};
+pub(crate) use new_primary::{FedZone, fed_zone, is_first_mx};
 pub use new_primary::{leads_to_us, names_a_node, primary_warning};
 
 /// How long a name server may take to answer at all.

@@ -16,7 +16,6 @@ use holdfast_transport::primary::hosts;
 use tokio::time::timeout;
 
 use super::allow_private;
-use crate::Error;
 use crate::domains::change::Change;
 use crate::domains::names::{parse, parse_primary};
 
@@ -88,31 +87,62 @@ pub(crate) async fn fed_zone(
     cluster: &Cluster,
     domain: &Domain,
     primary: &Primary,
-) -> Result<FedZone, Error> {
-    let comparing = async {
-        let records = exchangers(cluster, domain).await?;
-        let best = records.iter().map(|mx| mx.preference).min();
-        let (first, others): (Vec<_>, Vec<_>) = records
-            .into_iter()
-            .partition(|mx| Some(mx.preference) == best);
-        Ok(if has_own_host(cluster, &first, Some(primary)).await? {
+) -> Result<FedZone, String> {
+    in_time(async {
+        let (first, others) = first_and_others(exchangers(cluster, domain).await?);
+        let nodes = node_names(cluster);
+        let ours = [&nodes[..], &[ascii(&primary.host)]].concat();
+        Ok(if leads_to(cluster, &first, &ours).await? {
             FedZone::Agrees
-        } else if has_own_host(cluster, &others, None).await? {
+        } else if leads_to(cluster, &others, &nodes).await? {
             let first = Vec::from_iter(first.into_iter().map(|mx| mx.host)).join(" and ");
             FedZone::ListsNode { first }
         } else {
             FedZone::Unrelated
         })
-    };
-    let answer = timeout(MX_TIME_MAX, comparing).await;
-    let answer = answer.unwrap_or_else(|_| Err("the DNS does not answer in time".to_owned()));
-    answer.map_err(|why| Error::conflict(format!("its MX records cannot be checked: {why}")))
+    })
+    .await
+}
+
+/// # Errors
+/// The DNS does not say.
+pub(crate) async fn is_first_mx(
+    cluster: &Cluster,
+    domain: &Domain,
+    primary: &Primary,
+) -> Result<bool, String> {
+    in_time(async {
+        let (first, _) = first_and_others(exchangers(cluster, domain).await?);
+        leads_to(cluster, &first, &[ascii(&primary.host)]).await
+    })
+    .await
+}
+
+async fn in_time<T>(look_up: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let answer = timeout(MX_TIME_MAX, look_up).await;
+    answer.unwrap_or_else(|_| Err("the DNS does not answer in time".to_owned()))
+}
+
+fn first_and_others(records: Vec<Exchanger>) -> (Vec<Exchanger>, Vec<Exchanger>) {
+    let best = records.iter().map(|mx| mx.preference).min();
+    (records.into_iter()).partition(|mx| Some(mx.preference) == best)
+}
+
+fn node_names(cluster: &Cluster) -> Vec<String> {
+    let members = cluster.members().into_iter();
+    members.map(|it| ascii(&it.smtp_name)).collect()
 }
 
 /// Whether one of the domain's MX records leads to a node. If the DNS does not say, the last check of the zone counts.
 pub async fn names_a_node(cluster: &Cluster, domain: &Domain) -> Result<bool, KvError> {
-    let comparing =
-        async { has_own_host(cluster, &exchangers(cluster, domain).await?, None).await };
+    let comparing = async {
+        leads_to(
+            cluster,
+            &exchangers(cluster, domain).await?,
+            &node_names(cluster),
+        )
+        .await
+    };
     if let Ok(Ok(is_named)) = timeout(DNS_TIME_MAX, comparing).await {
         return Ok(is_named);
     }
@@ -129,19 +159,17 @@ async fn exchangers(cluster: &Cluster, domain: &Domain) -> Result<Vec<Exchanger>
     Ok(records)
 }
 
-/// Whether one of the records leads to a node or to this primary, by name or by address.
-async fn has_own_host(
+/// Whether one of the records leads to one of `ours`, by name or by address.
+async fn leads_to(
     cluster: &Cluster,
     records: &[Exchanger],
-    primary: Option<&Primary>,
+    ours: &[String],
 ) -> Result<bool, String> {
     if records.is_empty() {
         return Ok(false);
     }
     let resolver = cluster.resolver();
     let theirs = Vec::from_iter(records.iter().map(|mx| mx.host.clone()));
-    let nodes = cluster.members().into_iter().map(|it| ascii(&it.smtp_name));
-    let ours = Vec::from_iter(nodes.chain(primary.map(|it| ascii(&it.host))));
     if theirs
         .iter()
         .any(|mx| ours.iter().any(|it| it.eq_ignore_ascii_case(mx)))

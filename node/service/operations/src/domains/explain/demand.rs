@@ -58,10 +58,10 @@ pub fn demand_fix(demand: Demand, domain: &str, audience: Audience) -> String {
         (Demand::Login | Demand::AnySender, Audience::Customer) => {
             format!("{fix} through your provider")
         }
-        (Demand::OwnSender | Demand::Unclear, Audience::Operator) => {
+        (Demand::SenderPolicy | Demand::OwnSender | Demand::Unclear, Audience::Operator) => {
             format!("{fix}, as `holdfast domain setup {domain}` shows")
         }
-        (Demand::OwnSender | Demand::Unclear, Audience::Customer) => {
+        (Demand::SenderPolicy | Demand::OwnSender | Demand::Unclear, Audience::Customer) => {
             format!("{fix}, as the page Your server shows")
         }
         _ => fix.to_owned(),

@@ -29,6 +29,7 @@ use holdfast_transport::primary::real_mail::RefusedShare;
 
 use super::check::relay_denial;
 use super::contract::proof;
+use super::feeds::silence;
 use super::mx_coverage::MxCoverage;
 use super::setup::restored;
 use super::{explain, moved};
@@ -161,6 +162,7 @@ impl<'a> States<'a> {
             self.sent_mail(domain, &mut state)?;
             self.expired_mail(domain, &mut state)?;
             self.mistaken_changes(domain, &policy, &mut state)?;
+            (state.problems).extend(silence::problem(view, &record, &policy, self.now)?);
             self.preparation(domain, &policy, &mut state)?;
             if policy.suspended.is_some() {
                 state.add(

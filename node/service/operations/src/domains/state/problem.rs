@@ -14,6 +14,7 @@ use holdfast_mail::{Domain, Sentence, Timestamp, Unreached};
 use super::Obstacle;
 use super::backlog::Expiring;
 use crate::domains::explain::demand_fix;
+use crate::domains::feeds::silence::FeedGap;
 use crate::whereabouts::why_down;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
@@ -131,6 +132,11 @@ pub enum Kind {
     SourceFailed {
         why: String,
     },
+    /// The feed of this server no longer updates the list of recipients.
+    ListOutdated {
+        server: String,
+        gap: FeedGap,
+    },
     /// The account that entered these people's private addresses may no longer read mail.
     AddressesWait {
         people: u64,
@@ -171,7 +177,7 @@ pub enum Kind {
 
 impl Kind {
     /// The words of all problems, the gravest first. Programs use them.
-    pub const WORDS: [(&'static str, Colour); 32] = [
+    pub const WORDS: [(&'static str, Colour); 33] = [
         ("not_accepting", Colour::Red),
         ("unproven", Colour::Red),
         ("cancelled", Colour::Red),
@@ -203,6 +209,7 @@ impl Kind {
         ("feed_failed", Colour::Yellow),
         ("issuer_failed", Colour::Yellow),
         ("issuer_unused", Colour::Yellow),
+        ("list_outdated", Colour::Yellow),
         ("unchecked", Colour::Grey),
     ];
 
@@ -240,7 +247,8 @@ impl Kind {
             Self::FeedFailed { .. } => 28,
             Self::IssuerFailed { .. } => 29,
             Self::IssuerUnused => 30,
-            Self::Unchecked { .. } | Self::PrimaryUnchecked => 31,
+            Self::ListOutdated { .. } => 31,
+            Self::Unchecked { .. } | Self::PrimaryUnchecked => 32,
         }
     }
 
@@ -304,6 +312,10 @@ return Sentence::from("The domain is cancelled, and accepts no new mail. What is
             Self::SourceFailed { why } => format!(
                 "The list of recipients is not up to date: {}. Until it is, no recipient is rejected permanently.",
                 without_error_numbers(why)
+            ),
+            Self::ListOutdated { server, .. } => format!(
+                "The feed of {server} no longer updates the list of recipients. In an outage, mail for newer mailboxes is \
+                 not accepted."
             ),
             Self::AddressesWait { people } => addresses_wait(*people),
             Self::FeedFailed { why } => format!(
@@ -452,6 +464,10 @@ return Sentence::from("The domain is cancelled, and accepts no new mail. What is
             Self::SourceFailed { .. } => (
                 format!("Try it now: `holdfast domain source {name} --fetch`"),
                 "Make sure that the source answers with all recipients, or ask your provider",
+            ),
+            Self::ListOutdated { server, gap } => (
+                gap.advice(server, &name),
+                "Under Recipients, check the list, and tell your provider",
             ),
             Self::AddressesWait { .. } => (
                 format!(

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, Reach};
 use holdfast_ledger::{Command, KvError, Policy, Probation};
+use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_transport::primary::health;
@@ -32,6 +33,13 @@ impl States<'_> {
         }
         if let Some(first) = query::oldest_on_hold(view, domain)? {
             state.add(Some(first.message.at()), Kind::OnHold);
+        }
+        if let Some(refusals) = real_mail.spf_only_refusals()? {
+            state.keep_commands.extend(refusals.keep_command);
+            if !state.has(|kind| matches!(kind, Kind::RefusesNodes { .. })) {
+                let (demand, reply) = (Demand::SenderPolicy, refusals.reply);
+                state.add(None, Kind::RefusesNodes { demand, reply });
+            }
         }
         state.refused_share = real_mail.refused_share()?;
         if let Some(since) = self.refusing_since(
@@ -164,10 +172,14 @@ impl States<'_> {
             let queued = queued.map(|it| it.row.message.at());
             state.oldest_at_risk = state.oldest_at_risk.into_iter().chain(queued).min();
             let share = real_mail.refused_share()?;
+            let spf_only = real_mail.spf_only_refusals()?;
             let refused =
                 self.refusing_since(&host, policy, share.as_ref(), &mut state.keep_commands)?;
             let on_hold = query::oldest_on_hold(self.view, &host)?;
-            let first = queued.or(refused).or(on_hold.map(|row| row.message.at()));
+            let first = (queued.or(refused))
+                .or(spf_only.as_ref().map(|it| it.since))
+                .or(on_hold.map(|row| row.message.at()));
+            (state.keep_commands).extend(spf_only.and_then(|it| it.keep_command));
             waiting.extend(first.map(|since| (since, host)));
         }
         if let Some(soon) = expiring.filter(|_| state.expiring().is_none()) {

@@ -474,6 +474,7 @@ pub(crate) fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) 
         },
         results: "n1.example; spf=checked".to_owned(),
         spam_status: None,
+        relies_on_spf: false,
     });
     ledger.enter(Command::Accept { envelope });
     let node = NodeId(1);

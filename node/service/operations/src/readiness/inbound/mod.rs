@@ -157,7 +157,11 @@ async fn check_own_port(cluster: &Cluster, witness: &str) -> InboundResult {
     }
     let faults = history.lock().record(&result, cluster.time());
     publish(cluster, faults);
-    result
+    let clients = cluster.activity().first_clients();
+    InboundResult {
+        clients: clients.iter().map(ToString::to_string).collect(),
+        ..result
+    }
 }
 
 fn why_never_checked(cluster: &Cluster, others: &[Member]) -> Option<&'static str> {

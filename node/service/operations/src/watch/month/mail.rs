@@ -91,6 +91,7 @@ impl Letter {
                 proof: self.proof,
                 results: "n1.example; spf=checked".to_owned(),
                 spam_status: None,
+                relies_on_spf: false,
             }),
             ..envelope(
                 MessageId::new(now, random.into()),

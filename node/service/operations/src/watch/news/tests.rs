@@ -296,6 +296,7 @@ fn the_report_of_an_outage_gives_facts_and_does_not_wait_for_deferred_spam() {
         "The server has accepted 1 message from the outage of 2027-01-15 08:00 UTC. 3 messages: still refused by the \
          server, and kept for now. 1 message: deferred by the server, on hold or deleted.\n\n\
          The server called these mailboxes unknown (with the number of messages): sales (2), admin (1).\n\n\
+         The most frequent reply: 550 5.1.1 no such user\n\n\
          Spam and mistyped addresses need no action. If the server should accept some of this mail, fix the server, and \
          then retry the mail in the portal.\n\n\
          https://portal.example/d/example.org/mail?state=refused"
@@ -316,6 +317,7 @@ fn deferring(reply: &str, proof: Proof, mailboxes: u64) -> Leader {
                 proof,
                 results: "n1.example; spf=checked".to_owned(),
                 spam_status: None,
+                relies_on_spf: false,
             }),
             ..envelope(id, &format!("u{}@{NAME}", number % mailboxes))
         };
@@ -393,4 +395,12 @@ fn a_server_that_takes_no_mail_raises_its_alarms_although_it_flaps() {
         assert_eq!(events[..17].concat(), "delivery.stalled", "{every}");
         assert_eq!(events[17..].concat(), "server.down", "{every}");
     }
+}
+
+#[test]
+fn a_stall_gets_its_notice_although_each_second_survey_finds_the_server_down() {
+    let mut leader = deferring("451 4.3.2 Internal server error", Proof::Proven, 4);
+    leader.minutes(14);
+    let events = (0..5).map(|minute| leader.server(minute % 2 == 0).minutes(1));
+    assert_eq!(String::from_iter(events), "delivery.stalled");
 }

@@ -310,6 +310,7 @@ fn envelope_of(post: &Post, id: MessageId) -> Envelope {
             proof,
             results: "n1.example; spf=checked".to_owned(),
             spam_status: None,
+            relies_on_spf: false,
         }),
         ..envelope(id, &format!("{}@{NAME}", post.local))
     }

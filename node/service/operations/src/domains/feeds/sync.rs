@@ -1,4 +1,4 @@
-//! Brings one domain in line with the feed of its primary: `holdfast domain apply --feed`.
+//! Brings one domain in line with the feed of its primary.
 //!
 //! The mail server writes the feed, and nobody reads it first. So it changes only lists of domains whose mail goes to
 //! that server, adds only domains whose first MX it is or the nodes are, and removes none.
@@ -11,11 +11,11 @@ use holdfast_ledger::{Command, KvError, KvRead, Primary, level, query};
 use holdfast_mail::Domain;
 use holdfast_recipient_files::Difference;
 
-use super::check::FedZone;
-use super::explain::primary_text;
-use super::recipients::{self, Changed, Mode};
-use super::{change, check};
 use crate::audit::{commit, deadline};
+use crate::domains::check::FedZone;
+use crate::domains::explain::primary_text;
+use crate::domains::recipients::{self, Changed, Mode};
+use crate::domains::{change, check};
 use crate::{Error, Person};
 
 pub struct FedDomain {
@@ -23,6 +23,8 @@ pub struct FedDomain {
     pub primary: Primary,
     /// As [`recipients::parse`] returns them. Empty: the list stays as it is.
     pub names: Vec<String>,
+    /// For a new domain.
+    pub plan: Option<String>,
     pub confirm_removal: bool,
     pub dry_run: bool,
 }
@@ -44,7 +46,7 @@ pub enum FeedResult {
 pub enum SkipReason {
     #[error("its primary is {0}")]
     OtherPrimary(String),
-    #[error("it has --primary mx")]
+    #[error("it has --primary mx, and this primary is not its first MX")]
     PrimaryByMx,
     #[error("it has a recipient source")]
     HasSource,
@@ -52,6 +54,9 @@ pub enum SkipReason {
     Inactive,
     #[error("its first MX is neither this primary nor a node")]
     OtherMx,
+    /// Servers keep domains whose name servers are long gone, so this is no error.
+    #[error("its MX records cannot be checked: {0}")]
+    UnknownMx(String),
 }
 
 pub fn sync<'a>(
@@ -61,19 +66,20 @@ pub fn sync<'a>(
 ) -> BoxFuture<'a, Result<FeedResult, Error>> {
     Box::pin(async move {
         let domain = &fed.domain;
-        if let Some(reason) = skip_reason(&cluster.view(), domain, &fed.primary)? {
+        let mut is_new = query::domain(&cluster.view(), domain)?.is_none();
+        if let Some(reason) = skip_reason(cluster, &fed, is_new).await? {
             return Ok(FeedResult::Skipped(reason));
         }
-        let is_new = query::domain(&cluster.view(), domain)?.is_none();
-        if is_new {
-            let zone = check::fed_zone(cluster, domain, &fed.primary).await?;
-            if let FedZone::ListsNode { first } = &zone {
-                report_skip(cluster, &fed, first).await?;
+        if is_new && let Err(error) = add(cluster, person, &fed).await {
+            // Another run may have added it meanwhile.
+            cluster.read_barrier().await;
+            is_new = query::domain(&cluster.view(), domain)?.is_none();
+            if is_new {
+                return Err(error);
             }
-            if zone != FedZone::Agrees {
-                return Ok(FeedResult::Skipped(SkipReason::OtherMx));
+            if let Some(reason) = skip_reason(cluster, &fed, is_new).await? {
+                return Ok(FeedResult::Skipped(reason));
             }
-            add(cluster, person, &fed).await?;
         }
         let difference = compare(cluster, &fed).await?;
         let change = recipients::Change {
@@ -96,29 +102,53 @@ pub fn sync<'a>(
     })
 }
 
-fn skip_reason(
-    view: &dyn KvRead,
-    domain: &Domain,
-    primary: &Primary,
-) -> Result<Option<SkipReason>, KvError> {
-    if query::order(view, domain)?.is_some()
-        || query::retired(view, domain)?.is_some()
-        || query::is_erasing(view, domain)?
-        || query::policy(view, domain)?.suspended.is_some()
-    {
+async fn skip_reason(
+    cluster: &Cluster,
+    fed: &FedDomain,
+    is_new: bool,
+) -> Result<Option<SkipReason>, Error> {
+    let FedDomain {
+        domain, primary, ..
+    } = fed;
+    if is_inactive(&cluster.view(), domain)? {
         return Ok(Some(SkipReason::Inactive));
     }
     // A new domain would take the mail that its parent accepts for it.
-    let Some(record) = query::accepting_domain(view, domain)? else {
+    let record = query::accepting_domain(&cluster.view(), domain)?;
+    if let Some(record) = record {
+        if query::source(&cluster.view(), &record.name)?.is_some() {
+            return Ok(Some(SkipReason::HasSource));
+        }
+        if query::route(&cluster.view(), &record.name)?.by_mx {
+            match check::is_first_mx(cluster, &record.name, primary).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(Some(SkipReason::PrimaryByMx)),
+                Err(why) => return Ok(Some(SkipReason::UnknownMx(why))),
+            }
+        } else if record.primary != *primary {
+            let other = primary_text(&record.primary);
+            return Ok(Some(SkipReason::OtherPrimary(other)));
+        }
+    }
+    if !is_new {
         return Ok(None);
-    };
-    Ok(if query::route(view, &record.name)?.by_mx {
-        Some(SkipReason::PrimaryByMx)
-    } else if record.primary != *primary {
-        Some(SkipReason::OtherPrimary(primary_text(&record.primary)))
-    } else {
-        query::source(view, &record.name)?.map(|_| SkipReason::HasSource)
+    }
+    Ok(match check::fed_zone(cluster, domain, primary).await {
+        Ok(FedZone::Agrees) => None,
+        Ok(FedZone::ListsNode { first }) => {
+            report_skip(cluster, fed, &first).await?;
+            Some(SkipReason::OtherMx)
+        }
+        Ok(FedZone::Unrelated) => Some(SkipReason::OtherMx),
+        Err(why) => Some(SkipReason::UnknownMx(why)),
     })
+}
+
+fn is_inactive(view: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    Ok(query::order(view, domain)?.is_some()
+        || query::retired(view, domain)?.is_some()
+        || query::is_erasing(view, domain)?
+        || query::policy(view, domain)?.suspended.is_some())
 }
 
 /// Adds the domain with an empty list, which accepts every name until the names follow.
@@ -127,6 +157,7 @@ async fn add(cluster: &Cluster, person: &Person, fed: &FedDomain) -> Result<(), 
         name: fed.domain.to_string(),
         primary: primary_text(&fed.primary),
         policy: Mode::Listed.change(),
+        plan: fed.plan.clone(),
         must_be_new: true,
         dry_run: fed.dry_run,
         ..change::Change::default()
