@@ -468,7 +468,7 @@ impl Run {
     }
 
     /// How much acknowledged mail has not arrived yet.
-    fn missing(&self) -> usize {
+    pub fn missing(&self) -> usize {
         match acknowledged_mail_lost::check(&self.recorder.history()) {
             Verdict::Broken { how } => how.len(),
             _ => 0,

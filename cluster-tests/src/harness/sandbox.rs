@@ -537,21 +537,14 @@ fn state_of(process: &Path) -> Option<String> {
     Some(state.to_owned())
 }
 
-/// The binary under test. It is in the folder above that of this test's executable.
+/// The binary under test. It is in the nearest folder above this test's executable that has one.
 pub fn binary() -> PathBuf {
     if let Some(path) = std::env::var_os(BINARY_VARIABLE) {
         return path.into();
     }
     let test = std::env::current_exe().expect("this test's path");
-    let binary = test
-        .parent()
-        .and_then(Path::parent)
-        .map(|target| target.join("holdfast"))
-        .expect("a target folder");
-    assert!(
-        binary.exists(),
-        "{} is not built: run the tests with `ops/test`, or set {BINARY_VARIABLE}",
-        binary.display()
-    );
-    binary
+    let mut candidates = test.ancestors().map(|folder| folder.join("holdfast"));
+    candidates.find(|it| it.is_file()).unwrap_or_else(|| {
+        panic!("`holdfast` is not built: run the tests with `ops/test`, or set {BINARY_VARIABLE}")
+    })
 }

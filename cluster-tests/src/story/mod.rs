@@ -38,6 +38,7 @@ pub use programs::directory::Directory;
 pub use programs::exim::Exim;
 pub use programs::haproxy::Haproxy;
 pub use programs::issuers::{Issuers, Quirk};
+pub use programs::nginx::Nginx;
 pub use programs::package;
 pub use programs::pebble::Pebble;
 pub use programs::postfix::Postfix;

@@ -4,11 +4,13 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::{Command, Output};
+use std::thread;
 
 use holdfast_cluster_tests::harness::{
     Sandbox, have_address, in_its_own_world, node_binary, wait_for, wait_for_many,
 };
-use holdfast_cluster_tests::story::{Hook, Mailbox, Postfix, need_programs, send};
+use holdfast_cluster_tests::story::{Hook, Mailbox, Postfix, need_programs, pass, send};
+use tempfile::NamedTempFile;
 
 use crate::deferred_queue::name_server;
 use crate::{BOB, DOMAIN};
@@ -59,12 +61,12 @@ impl Hoster {
         let page = fs::read_to_string(page).expect("the page");
         let (_, section) = page.split_once("### Postfix").expect("the section");
         let recipe = section.split("\n\n").find(|it| it.starts_with("    "));
-        let file = self.postfix.etc().join("feed.sh");
+        let file = NamedTempFile::new().expect("a file");
         fs::write(&file, recipe.expect("a recipe")).expect("a file");
         // The start of the crontab's line, with the environment that cron gives it.
         let mut lines = page.lines();
         let start = lines.find_map(|line| line.split_once("/etc/holdfast-feed.sh >"));
-        let command = format!("{}{}", start.expect("the line").0, file.display());
+        let command = format!("{}{}", start.expect("the line").0, file.path().display());
         Command::new("/bin/sh")
             .args(["-c", &command])
             .env_clear()
@@ -104,7 +106,7 @@ impl Hoster {
     fn sync(&self, options: &[&str]) -> (Option<i32>, String) {
         let exported = self.export();
         assert!(exported.status.success(), "{exported:?}");
-        let feed = self.postfix.etc().join("feed.txt");
+        let feed = NamedTempFile::new().expect("a file");
         fs::write(&feed, exported.stdout).expect("a file");
         let mut apply = Command::new(node_binary());
         apply.args(["domain", "apply", "--feed", "-", "--primary", "host.test"]);
@@ -113,7 +115,7 @@ impl Hoster {
             .arg("--config")
             .arg(&self.sandbox.node("n2").config);
         let ran = apply
-            .stdin(fs::File::open(feed).expect("the feed"))
+            .stdin(fs::File::open(&feed).expect("the feed"))
             .output();
         let ran = ran.expect("the holdfast binary runs");
         let printed = String::from_utf8([ran.stdout, ran.stderr].concat());
@@ -175,8 +177,19 @@ fn domains_and_recipients_follow_a_postfix_and_a_stale_list_loses_no_mail() {
         ] {
             assert!(planned.contains(line), "{planned}");
         }
-        let (code, first) = hoster.sync(&[]);
-        assert!(code == Some(0) && first.contains("4 new"), "{first}");
+        // Two runs at once.
+        hoster
+            .sandbox
+            .must("n2", &["plan", "add", "basic", "--price", "5.00 EUR"]);
+        let runs = thread::scope(|scope| {
+            let runs = [(); 2].map(|()| scope.spawn(|| hoster.sync(&["--plan", "basic"])));
+            runs.map(|run| run.join().expect("a run"))
+        });
+        assert!(runs.iter().all(|(code, _)| *code == Some(0)), "{runs:?}");
+        let on_plan = hoster
+            .sandbox
+            .ask("n2", &["domain", "list", "--plan", "basic"]);
+        assert_eq!(String::from_utf8_lossy(&on_plan.stdout).lines().count(), 4);
         assert_eq!(hoster.sync(&[]), (Some(0), String::new()));
         let skipped = hook.wait_for("/", "domain.skipped");
         assert!(
@@ -193,10 +206,10 @@ fn domains_and_recipients_follow_a_postfix_and_a_stale_list_loses_no_mail() {
         );
         hoster.set_tables(domains, mailboxes);
         let (code, second) = hoster.sync(&[]);
-        assert!(
-            code == Some(1) && second.contains("broken.test is not in sync"),
-            "{second}"
-        );
+        assert!(code == Some(0) && !second.contains("broken"), "{second}");
+        let (_, planned) = hoster.sync(&["--dry-run"]);
+        let skipped = "broken.test is skipped: its MX records cannot be checked";
+        assert!(planned.contains(skipped), "{planned}");
 
         // The server is down, and has a mailbox that no run has seen.
         hoster.set_tables(domains, &format!("{mailboxes}new@shop.test mail/\n"));
@@ -219,6 +232,7 @@ fn domains_and_recipients_follow_a_postfix_and_a_stale_list_loses_no_mail() {
         wait_for_many(8, "messages", || hoster.postfix.messages().len());
 
         a_move_is_noticed(&hoster, &hook, &|records| zone.says(records));
+        a_list_without_its_feed_is_noticed(&hoster, &hook);
     });
 }
 
@@ -254,4 +268,43 @@ fn a_move_is_noticed(hoster: &Hoster, hook: &Hook, publish: &dyn Fn(&str)) {
         planned.contains("shop.test is skipped: it has --primary mx"),
         "{planned}"
     );
+}
+
+/// `shop.test` has left the feed, and the first MX of `alias.test` is still the feeding host.
+fn a_list_without_its_feed_is_noticed(hoster: &Hoster, hook: &Hook) {
+    let sandbox = &hoster.sandbox;
+    sandbox.must("n2", &["domain", "set", "alias.test", "--primary", "mx"]);
+    for _ in 0..5 {
+        pass(sandbox, "5h");
+        sandbox.settle();
+        assert_eq!(hoster.sync(&[]).0, Some(0));
+    }
+    let is_outdated = |domain| hoster.state(domain).contains("list_outdated");
+    assert!(is_outdated("shop.test") && !is_outdated("alias.test"));
+    let notice = hook.wait_for("/", "recipients.outdated");
+    assert!(
+        notice.body.contains("--end-for shop.test"),
+        "{}",
+        notice.body
+    );
+    sandbox.must("n2", &["domain", "feeds", "--end-for", "shop.test"]);
+    assert!(!is_outdated("shop.test"));
+
+    for _ in 0..2 {
+        pass(sandbox, "25h");
+        sandbox.settle();
+    }
+    let notice = hook.wait_for("/", "feed.silent");
+    assert!(notice.body.contains("--end host.test"), "{}", notice.body);
+    let count = |kind| {
+        hook.requests("/")
+            .iter()
+            .filter(|it| it.body.contains(kind))
+            .count()
+    };
+    assert_eq!((count("feed.silent"), count("recipients.outdated")), (1, 1));
+    assert_eq!(sandbox.must("n2", &["domain", "feeds"])["state"], "silent");
+    assert!(is_outdated("alias.test"));
+    sandbox.must("n2", &["domain", "feeds", "--end", "host.test"]);
+    assert!(!is_outdated("alias.test"));
 }

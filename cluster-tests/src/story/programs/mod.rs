@@ -5,6 +5,7 @@ pub(crate) mod directory;
 pub(crate) mod exim;
 pub(crate) mod haproxy;
 pub(crate) mod issuers;
+pub(crate) mod nginx;
 pub mod package;
 pub(crate) mod pebble;
 pub(crate) mod postfix;

@@ -106,6 +106,16 @@ impl Postfix {
         must("mount", &["--bind", &ours, "/etc/resolv.conf"]);
     }
 
+    /// Each message passes a filter before the queue, which takes so many seconds. To be called before its start.
+    pub fn filter_before_queue(&self, seconds: u32) {
+        let filter = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        self.add_service(&format!(
+            "{filter} inet n - n - - smtpd -o syslog_name=filter -o smtpd_proxy_filter= \
+             -o smtpd_end_of_data_restrictions=sleep,{seconds}"
+        ));
+        self.command("postconf", &[&format!("smtpd_proxy_filter = {filter}")]);
+    }
+
     fn add_service(&self, line: &str) {
         let file = self.etc().join("master.cf");
         let services = fs::read_to_string(&file).expect("master.cf");

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_cluster_tests::harness::{Behaviour, DOMAINS, Run, apart, wait_for, within};
 use holdfast_cluster_tests::history::Framing;
 use holdfast_cluster_tests::random::Random;
+use holdfast_cluster_tests::story::pass;
 
 use crate::{ALWAYS_TRIED, test_time};
 
@@ -68,6 +69,38 @@ fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves
 
 #[test]
 #[ignore = "needs ops/test"]
+fn a_storm_with_a_flapping_primary_ends_with_an_empty_queue_without_a_flush() {
+    apart(|| {
+        let mut run = Run::start();
+        let mut random = Random::new(run.seed);
+        run.primaries_behave(Behaviour::Reliable);
+        run.send(3);
+        let begun = Instant::now();
+        while begun.elapsed() < test_time(8) {
+            run.primaries_come_up();
+            sleep(Duration::from_millis(random.between(200, 2000)));
+            run.primaries_go_down();
+            sleep(Duration::from_millis(random.between(100, 500)));
+        }
+        run.stop_sending();
+        run.primaries_come_up();
+        let queued = |run: &Run| run.sandbox.ask("n1", &["mail", "list"]).stdout;
+        // Only a message whose content was cut off may wait, because the primary may have it.
+        wait_for("all mail whose result is not in doubt", || {
+            let queued = String::from_utf8(queued(&run)).expect("text");
+            let is_in_doubt = |line: &str| line.contains("was lost") && !line.contains("to MAIL");
+            queued.lines().all(is_in_doubt).then_some(())
+        });
+        wait_for("an empty queue", || {
+            pass(&run.sandbox, "31m");
+            queued(&run).is_empty().then_some(())
+        });
+        assert_eq!(run.missing(), 0);
+    });
+}
+
+#[test]
+#[ignore = "needs ops/test"]
 fn a_primary_that_never_answers_holds_up_no_other() {
     apart(|| {
         let mut run = Run::start();
@@ -75,7 +108,7 @@ fn a_primary_that_never_answers_holds_up_no_other() {
         run.wait_for_acknowledged(60);
         run.stop_sending();
         run.primary_behaves(DOMAINS[0], Behaviour::Silent);
-        // If a primary closes the connection without an answer, the message is tried again only after half an hour.
+        // If a primary closes the connection after the content, the message is tried again only after half an hour.
         run.primary_behaves(DOMAINS[1], Behaviour::Reliable);
         run.primaries_come_up();
         within(NEIGHBOUR_TIME_MAX, || run.wait_until_delivered(DOMAINS[1]));
