@@ -144,6 +144,14 @@ fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot(
         mailbox.wait_for(3);
         publish(&zone, "filter.test");
         assert!(give("n3", "second@sender.test", ANN).starts_with("250"));
+
+        // And one whose first MX is a proxy that has lost its server.
+        publish(&zone, "mail.shop.test");
+        wait_for("the deferral", || {
+            is_deferred(give("n2", "", ANN)).then_some(())
+        });
+        mailbox.be_busy();
+        assert!(give("n2", "third@sender.test", ANN).starts_with("250"));
     });
 }
 

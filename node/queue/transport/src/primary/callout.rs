@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
+use holdfast_mail::answer::{DeferralCause, Subject};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient, ReversePath};
 use holdfast_smtp::client::{RecipientResult, SmtpResult};
 use holdfast_system::spawn;
@@ -45,7 +46,8 @@ pub fn ask_for_postmaster(
     })
 }
 
-/// Whether the server accepts MAIL, and gives any reply to RCPT for the domain's postmaster.
+/// Whether the server accepts MAIL, and replies to RCPT for the domain's postmaster without reporting a failure of its
+/// own. A proxy reports one if the server behind it is down.
 pub(super) async fn is_answered(
     connection: Connection,
     cluster: &Cluster,
@@ -55,7 +57,12 @@ pub(super) async fn is_answered(
         return false;
     };
     let outcome = ask_over(connection, cluster, vec![address]).await;
-    outcome.is_ok_and(|outcome| outcome.is_sender_accepted)
+    // For a reply that explains nothing, such as some greylisting, `about` is only a guess.
+    let has_failed = |result: &RecipientResult| {
+        result.about == Some(Subject::Server)
+            && DeferralCause::classify(&result.reply) == DeferralCause::Server
+    };
+    outcome.is_ok_and(|it| it.is_sender_accepted && !it.results.iter().any(has_failed))
 }
 
 /// Asks about the addresses, and ends the session.
