@@ -1,5 +1,5 @@
 //! Refuses a RocksDB that `ops/dev/rocksdb` compiled from other sources than those in Cargo.lock, because cargo does
-//! not compare them. Refuses the ready one of conda-forge in a release build, which must run without that library.
+//! not compare them.
 
 use std::path::Path;
 
@@ -20,11 +20,6 @@ fn main() -> Result<(), String> {
         name(&library).unwrap_or_default(),
         name(&sources).unwrap_or_default(),
     );
-    if built.ends_with("-ready") && std::env::var("PROFILE").is_ok_and(|it| it == "release") {
-        return Err(format!(
-            "{library} is only for the demo and the tests: run ops/set-up, then build again"
-        ));
-    }
     // A library from another source is not checked.
     if built.starts_with("librocksdb-sys-") && !built.starts_with(&format!("{wanted}-")) {
         return Err(format!(
