@@ -304,6 +304,17 @@ fn a_list_in_pages_comes_whole_from_the_second_server_of_a_company_with_its_own_
             assert_eq!(answers(), [250, 250, 250, 451], "{why}");
         }
 
+        // An answer in another form adds names, and is no failure.
+        server.answers("list", "200 OK", &page("new", r#", "weiter": "abc""#));
+        let fetched = source(&sandbox, &["--fetch"]);
+        assert!(
+            fetched.status.success()
+                && String::from_utf8_lossy(&fetched.stdout).contains(r#""only_adds":true"#),
+            "{fetched:?}"
+        );
+        assert_eq!(answers(), [250; 4]);
+        sandbox.must("n1", &["domain", "recipients", DOMAIN, "--remove", "new"]);
+
         // The company moves to SCIM. At first, its second page is an error.
         let scim = |name: &str, start: usize| {
             page(

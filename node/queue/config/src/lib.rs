@@ -110,12 +110,15 @@ impl Config {
             what: format!("the file cannot be read: {error}"),
             fix: None,
         })?;
-        let text = text::decode(&bytes).map_err(|line| ConfigError {
-            file: path.to_path_buf(),
-            line: Some(line),
-            what: "the file is saved in an old encoding, such as Latin-1".to_owned(),
-            fix: Some("save it as UTF-8, or use only ASCII characters".to_owned()),
-        })?;
+        let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+        if let Some(line) = text::undecoded_line(&text) {
+            return Err(ConfigError {
+                file: path.to_path_buf(),
+                line: Some(line),
+                what: "the file is saved in another encoding than UTF-8".to_owned(),
+                fix: Some("save it as UTF-8".to_owned()),
+            });
+        }
         Self::parse(&text, path)
     }
 

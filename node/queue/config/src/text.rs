@@ -1,22 +1,15 @@
-//! The file as plain text: its encoding, stray characters, and the line of a key.
+//! The file as plain text: bytes that did not decode, stray characters, and the line of a key.
 
-/// The text of a file, in any Unicode encoding that editors use.
-///
-/// # Errors
-/// The number of the first line that is not Unicode.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, usize> {
-    let utf16 = |read: fn([u8; 2]) -> u16| {
-        let units = bytes.as_chunks().0.iter().copied().map(read);
-        char::decode_utf16(units).collect::<Result<String, _>>()
-    };
-    match bytes {
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(u16::from_le_bytes).map_err(|_| 1),
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(u16::from_be_bytes).map_err(|_| 1),
-        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
-            let good = &bytes[..error.utf8_error().valid_up_to()];
-            1 + good.iter().filter(|byte| **byte == b'\n').count()
-        }),
+/// The first line with bytes that did not decode, unless only comments have them. UTF-16 without a byte order mark
+/// shows as NUL.
+pub(super) fn undecoded_line(text: &str) -> Option<usize> {
+    let is_undecoded = |text: &str| text.contains([char::REPLACEMENT_CHARACTER, '\0']);
+    let values = tidy(text).parse::<toml::Table>();
+    if !is_undecoded(text) || values.is_ok_and(|it| !is_undecoded(&it.to_string())) {
+        return None;
     }
+    let is_wrong = |line: &str| is_undecoded(line) && !line.trim_start().starts_with('#');
+    text.lines().position(is_wrong).map(|at| at + 1)
 }
 
 /// Replaces the invisible characters and curly quotes that editors and web pages add. The number of lines stays the
@@ -86,23 +79,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_however_it_was_saved() {
-        let text = "name = \"grün\"\n";
-        let utf_16 = |order: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            text.encode_utf16().flat_map(order).collect()
-        };
-        let little = utf_16(u16::to_le_bytes);
-        for bytes in [
-            text.as_bytes().to_vec(),
-            ["\u{feff}".as_bytes(), text.as_bytes()].concat(),
-            [&[0xff, 0xfe], &little[..]].concat(),
-            little,
-            [&[0xfe, 0xff], &utf_16(u16::to_be_bytes)[..]].concat(),
-        ] {
-            assert_eq!(tidy(&decode(&bytes).unwrap()), text, "{bytes:?}");
-        }
-        // Latin-1.
-        assert_eq!(decode(b"a = 1\nname = \"gr\xfcn\"\n"), Err(2));
+    fn only_a_value_that_did_not_decode_is_a_mistake() {
+        let comments = "# gr\u{fffd}n\na = 1 # gr\u{fffd}n\n";
+        assert_eq!(undecoded_line(comments), None);
+        assert_eq!(
+            undecoded_line("# \u{fffd}\nname = \"#gr\u{fffd}n\"\n"),
+            Some(2)
+        );
+        assert_eq!(undecoded_line("a\0=\0"), Some(1));
+    }
+
+    #[test]
+    fn stray_characters_are_replaced() {
         assert_eq!(tidy("a\u{a0}=\u{a0}“b”\r\nc\rd"), "a = \"b\"\nc\nd");
     }
 

@@ -1,9 +1,8 @@
 //! Writes a message: CRLF, short lines, and 7 bits unless an address is international or an attached message has 8. No
 //! text of the author can inject a header field or a part.
 //!
-//! The crate `mail-builder` (1.0) cannot pass `what_is_written_reads_back_here_and_with_another_parser`. It leaves a
-//! short ASCII subject or name such as `=?utf-8?q?x?=` unencoded, so readers decode it to `x`. And it writes a short
-//! text attachment with a NUL or a bare CR as it is, labelled `7bit`.
+//! The crate `mail-builder` (2.1) cannot pass `what_is_written_reads_back_here_and_with_another_parser`. It leaves a
+//! short ASCII subject or name such as `=?utf-8?q?x?=` unencoded, so readers decode it to `x`.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

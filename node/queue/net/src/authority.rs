@@ -7,6 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use holdfast_mail::NodeId;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
@@ -95,7 +96,7 @@ impl Authority {
     fn params(cluster_id: [u8; 16], key: &KeyPair) -> CertificateParams {
         let mut params = CertificateParams::default();
         let hash: [u8; 32] = Sha256::digest(key.public_key_raw()).into();
-        let (cluster, hash) = (hex(&cluster_id), hex(&hash[..4]));
+        let (cluster, hash) = (HEXLOWER.encode(&cluster_id), HEXLOWER.encode(&hash[..4]));
         params.distinguished_name.push(
             DnType::CommonName,
             format!("holdfast cluster {cluster} {hash}"),
@@ -175,7 +176,10 @@ impl Authority {
         life: Duration,
     ) -> Result<Vec<u8>, AuthorityError> {
         let mut params = CertificateParams::default();
-        let name = format!("{PERSON_PREFIX}{person}.{}{SUFFIX}", hex(&cluster_id));
+        let name = format!(
+            "{PERSON_PREFIX}{person}.{}{SUFFIX}",
+            HEXLOWER.encode(&cluster_id)
+        );
         params
             .distinguished_name
             .push(DnType::CommonName, format!("holdfast person {person}"));
@@ -228,7 +232,10 @@ pub fn key_fingerprint(key: &str) -> Result<[u8; 32], AuthorityError> {
 
 /// The name in a node's certificate.
 pub fn node_name(node: NodeId, cluster_id: [u8; 16]) -> String {
-    format!("{NODE_PREFIX}{node}.{}{SUFFIX}", hex(&cluster_id))
+    format!(
+        "{NODE_PREFIX}{node}.{}{SUFFIX}",
+        HEXLOWER.encode(&cluster_id)
+    )
 }
 
 pub fn sign(
@@ -339,13 +346,12 @@ fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, AuthorityError> {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn unhex(text: &str) -> Option<[u8; 16]> {
-    let value = u128::from_str_radix(text, 16).ok()?;
-    (text.len() == 32).then(|| value.to_be_bytes())
+    HEXLOWER_PERMISSIVE
+        .decode(text.as_bytes())
+        .ok()?
+        .try_into()
+        .ok()
 }
 
 #[cfg(test)]

@@ -72,7 +72,7 @@ fn around(before: &str, after: &str, domain: &Domain) -> Option<Sighting> {
     let local = &before[outside.len()..];
     let whole = host.trim_end_matches(['.', '-', '_']);
     if !is_domain(whole, domain) {
-        let is_cut = host.ends_with("..") || rest.starts_with('…');
+        let is_cut = host.ends_with("..") || rest.starts_with(['…', char::REPLACEMENT_CHARACTER]);
         return match (is_cut && is_prefix(whole, domain), local.is_empty()) {
             (true, _) => Some(Sighting::Odd(Why::CutOff)),
             (false, false) if whole.contains('.') => Some(Sighting::Others),
@@ -266,7 +266,8 @@ fn is_host_char(letter: char) -> bool {
     if letter.is_ascii() {
         letter.is_ascii_alphanumeric() || "-._".contains(letter)
     } else {
-        is_word_char(letter)
+        // A byte that did not decode is most often a quote or a space here.
+        is_word_char(letter) && letter != char::REPLACEMENT_CHARACTER
     }
 }
 
@@ -281,7 +282,6 @@ fn is_word_char(letter: char) -> bool {
             | '\u{3001}'
             | '\u{3003}'
             | '\u{3008}'..='\u{3020}'
-            | '\u{fffd}'
     );
     !is_punctuation && !letter.is_whitespace() && !letter.is_control()
 }

@@ -62,7 +62,9 @@ pub(crate) fn attribute(line: &str) -> Option<(String, String)> {
     let (name, value) = line.split_once(':')?;
     let value = match value.strip_prefix(':') {
         Some(encoded) if name.eq_ignore_ascii_case(BINARY_ID) => encoded.trim().to_owned(),
-        Some(encoded) => text::clean(&text::decode(&STANDARD.decode(encoded.trim()).ok()?)),
+        Some(encoded) => text::clean(&String::from_utf8_lossy(
+            &STANDARD.decode(encoded.trim()).ok()?,
+        )),
         None => value.trim().to_owned(),
     };
     Some((name.to_ascii_lowercase(), value))

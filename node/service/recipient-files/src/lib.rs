@@ -17,6 +17,7 @@ mod accounts;
 mod addresses;
 mod aliases;
 mod columns;
+pub mod csv;
 mod difference;
 pub mod directory;
 pub mod feed;
@@ -63,6 +64,15 @@ pub struct RecipientFile {
     pub left_out: LeftOut,
 }
 
+impl RecipientFile {
+    /// Fails if a name from `text` did not decode, or the domain of an address there.
+    fn check_decoded(&self, text: &str, domain: &Domain) -> Result<(), Unusable> {
+        let garbled = (domain.to_unicode()).replace(|letter: char| !letter.is_ascii(), "\u{fffd}");
+        let host = Some(garbled.as_str()).filter(|it| text.contains(it));
+        text::check_decoded(self.names.iter().map(String::as_str).chain(host), text)
+    }
+}
+
 /// Why nothing can be taken from a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unusable {
@@ -103,6 +113,8 @@ pub enum Unusable {
     TypeForAddresses { line: usize },
     #[error("the file is {0}, not text; open it and save it as CSV")]
     NotText(&'static str),
+    #[error("line {line} is not valid UTF-8; save the file as UTF-8, in Excel as \"CSV UTF-8\"")]
+    NotUtf8 { line: usize },
     #[error("the file has more than {} lines", records::RECORDS_MAX)]
     TooLong,
     #[error(
@@ -138,7 +150,7 @@ fn left_out_text(left_out: &LeftOut) -> String {
     }
 }
 
-/// The text of a file, in whichever encoding it was saved. [`clean`] normalizes it.
+/// The text of a file: UTF-8, or what its byte order mark says. Other bytes become U+FFFD. [`clean`] normalizes it.
 ///
 /// # Errors
 /// The file is no text, too large, or empty.
@@ -149,7 +161,12 @@ pub fn decoded(file: &[u8]) -> Result<String, Unusable> {
     if let Some(kind) = text::other_format(file) {
         return Err(Unusable::NotText(kind));
     }
-    let text = text::decode(file);
+    let (text, ..) = encoding_rs::UTF_8.decode(file);
+    // UTF-16 without its mark is valid UTF-8, with a NUL beside each letter.
+    if let Some(at) = text.trim_end_matches('\0').find('\0') {
+        let line = records::lines(&text[..at]).count();
+        return Err(Unusable::NotUtf8 { line });
+    }
     let is_blank = |letter: char| letter.is_whitespace() || letter.is_control();
     if text.chars().all(is_blank) {
         Err(Unusable::Empty)
@@ -184,6 +201,7 @@ pub fn read(file: &[u8], domain: &Domain) -> Result<RecipientFile, Unusable> {
             Some(document) => read_json(&document, Wanted::One(&domain), &mut found)?,
             None => read_lines(&cleaned, &domain, &mut found)?,
         }
+        found.check_decoded(&cleaned, &domain)?;
     }
     found.left_out.sort();
     if found.names.is_empty() {

@@ -1,12 +1,10 @@
 //! Tables with a row of titles, and the names without a domain in them: `local_part,domain`, and Kerio's export.
 
 use crate::columns::{self, Cell, Survey, title};
+use crate::csv;
 use crate::names::Bare;
 use crate::records::Record;
 use crate::wanted::Wanted;
-
-/// The command-line clients of databases separate cells with `|`.
-pub(crate) const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 
 /// The most rows before the row of titles.
 const ABOVE_MAX: usize = 10;
@@ -33,8 +31,7 @@ impl Titles {
             .take(ABOVE_MAX + 1)
             .take_while(|(_, record)| !record.text.contains('@'));
         rows.find_map(|(at, record)| {
-            let count = |separator: &char| record.text.matches(*separator).count();
-            let separator = SEPARATORS.into_iter().max_by_key(count)?;
+            let separator = csv::separator_of(&record.text);
             let cells = cells(&record.text, separator);
             let words: Vec<String> = cells.iter().map(|cell| title(cell)).collect();
             let is_table = words.iter().filter(|word| !word.is_empty()).count() > 1;
@@ -116,20 +113,16 @@ pub(crate) fn hide_passwords(records: &mut [Record<'_>]) {
 
 /// Splits a row into cells, without their quotes and the spaces around them.
 fn cells(row: &str, separator: char) -> Vec<String> {
-    let mut is_quoted = false;
-    let cells = row.split(|letter| {
-        is_quoted ^= letter == '"';
-        letter == separator && !is_quoted
-    });
-    let bare = |cell: &str| {
+    let cells = csv::rows(row, separator)
+        .into_iter()
+        .flat_map(|it| it.cells);
+    // Quotes around the whole text are left over from an earlier export.
+    let bare = |cell: String| {
         let cell = cell.trim();
-        match cell.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
-            // RFC 4180 section 2.7. Quotes around the whole text are left over from an earlier export.
-            Some(inside) if !(inside.starts_with('"') && inside.ends_with('"')) => {
-                inside.trim().replace("\"\"", "\"")
-            }
-            _ => cell.trim_matches('"').trim().to_owned(),
-        }
+        cell.strip_circumfix('"', '"')
+            .unwrap_or(cell)
+            .trim()
+            .to_owned()
     };
     cells.take(COLUMNS_MAX).map(bare).collect()
 }

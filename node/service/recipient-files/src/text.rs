@@ -1,9 +1,8 @@
-//! Decodes the text of a file, in the encodings that programs save it in.
+//! Tells text from other files, and normalizes it.
 
-use std::borrow::Cow;
-
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use icu_normalizer::ComposingNormalizerBorrowed;
+
+use crate::{Unusable, records};
 
 /// The magic numbers of formats that are not text, and their descriptions.
 const OTHER_FORMATS: [(&[u8], &str); 6] = [
@@ -30,48 +29,22 @@ pub(crate) fn other_format(file: &[u8]) -> Option<&'static str> {
         .or(is_database.then_some("a database (Postfix has the text beside it, without .db)"))
 }
 
-/// Decodes UTF-8, UTF-16 or Windows-1252.
-pub(crate) fn decode(file: &[u8]) -> Cow<'_, str> {
-    let (encoding, file) = match Encoding::for_bom(file) {
-        Some((encoding, mark)) => (encoding, &file[mark..]),
-        None => (guess_encoding(file), file),
+/// Fails if one of the `values`, which were read from `text` and would be stored, has bytes that did not decode.
+pub(crate) fn check_decoded<'a>(
+    mut values: impl Iterator<Item = &'a str>,
+    text: &str,
+) -> Result<(), Unusable> {
+    let Some(value) = values.find(|it| it.contains(char::REPLACEMENT_CHARACTER)) else {
+        return Ok(());
     };
-    if encoding != UTF_8 {
-        return encoding.decode_without_bom_handling(file).0;
-    }
-    match str::from_utf8(file) {
-        Ok(text) => Cow::Borrowed(text),
-        // Decode each line by itself, because some files are concatenated from files in different encodings.
-        Err(_) => {
-            let lines = file.split_inclusive(|byte| matches!(byte, b'\n' | b'\r'));
-            let read = |line| match str::from_utf8(line) {
-                Ok(line) => Cow::Borrowed(line),
-                Err(_) => WINDOWS_1252.decode_without_bom_handling(line).0,
-            };
-            Cow::Owned(lines.map(read).collect())
-        }
-    }
-}
-
-/// Guesses the encoding of a file without a byte order mark. In UTF-16, each Latin letter has a zero byte on the same
-/// side.
-fn guess_encoding(file: &[u8]) -> &'static Encoding {
-    let sample = &file[..file.len().min(4096)];
-    let zeros = |side: usize| {
-        sample
-            .iter()
-            .skip(side)
-            .step_by(2)
-            .filter(|o| **o == 0)
-            .count()
-    };
-    let (first, second) = (zeros(0), zeros(1));
-    let is_many = |zeros: usize| zeros > 2 && zeros * 8 > sample.len();
-    match (is_many(first), is_many(second)) {
-        (false, true) => UTF_16LE,
-        (true, false) => UTF_16BE,
-        _ => UTF_8,
-    }
+    // In a feed, a name has its domain, which the text may not have beside it.
+    let value = value
+        .split('@')
+        .find(|it| it.contains(char::REPLACEMENT_CHARACTER));
+    let line_of = |part: &str| records::lines(text).position(|it| it.to_lowercase().contains(part));
+    let at = value.and_then(|it| line_of(&it.to_lowercase()));
+    let line = 1 + at.or_else(|| line_of("\u{fffd}")).unwrap_or(0);
+    Err(Unusable::NotUtf8 { line })
 }
 
 /// Removes invisible characters, and normalizes the others (NFC, and ASCII for its look-alikes).

@@ -7,7 +7,7 @@ use quick_xml::events::Event;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
-use crate::{FILE_BYTES_MAX, Unusable};
+use crate::{FILE_BYTES_MAX, Unusable, csv};
 
 /// Bytes of a workbook's parts once they are unpacked, without its pictures and styles.
 pub(crate) const UNPACKED_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -190,7 +190,7 @@ fn as_text(value: &DataRef<'_>) -> Result<String, Unusable> {
     }
     let text = text.replace(['\r', '\n', '\t'], " ");
     if text.contains([',', ';', '"']) {
-        Ok(format!("\"{}\"", text.replace('"', "\"\"")))
+        Ok(csv::quoted(&text))
     } else {
         Ok(text)
     }

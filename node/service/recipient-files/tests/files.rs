@@ -12,13 +12,11 @@ fn domain() -> Domain {
 }
 
 /// How programs save a text.
-const ENCODINGS: [&str; 8] = [
+const ENCODINGS: [&str; 6] = [
     "UTF-8",
     "UTF-8 with a mark",
     "UTF-16LE with a mark",
     "UTF-16BE with a mark",
-    "UTF-16LE",
-    "UTF-16BE",
     "Windows-1252",
     "UTF-8 with a NUL at the end",
 ];
@@ -36,13 +34,48 @@ fn saved(text: &str, encoding: &str) -> Option<Vec<u8>> {
         "UTF-16LE with a mark" => marked(b"\xff\xfe", wide(u16::to_le_bytes)),
         "UTF-16BE with a mark" => marked(b"\xfe\xff", wide(u16::to_be_bytes)),
         "UTF-16LE" => wide(u16::to_le_bytes),
-        "UTF-16BE" => wide(u16::to_be_bytes),
         "Windows-1252" => {
             let (file, _, has_lost) = encoding_rs::WINDOWS_1252.encode(text);
             return (!has_lost).then(|| file.into_owned());
         }
         _ => panic!("{encoding}"),
     })
+}
+
+/// Whether a file with other letters than ASCII was refused for its encoding. That is right if it has no other result.
+fn is_excused(result: &str, text: &str, encoding: &str) -> bool {
+    encoding == "Windows-1252" && !text.is_ascii() && result.contains("save the file as UTF-8")
+}
+
+#[test]
+fn bytes_that_do_not_decode_matter_only_in_what_would_be_stored() {
+    let old = |text| saved(text, "Windows-1252").unwrap();
+    let not_utf8 = |line| Some(Unusable::NotUtf8 { line });
+    let export = old("Name;Straße;Mail\nJürgen Müller;Weg 1;jm@shop.example\n");
+    assert_eq!(
+        rendered(&read(&export, &domain())),
+        "takes jm\nleaves no_address 1\n"
+    );
+    assert_eq!(people::read(&export, &domain(), &[]).err(), not_utf8(2));
+    for text in [
+        "# Grüße\nann@shop.example\nJürgen@shop.example",
+        "# Grüße\nann\némile",
+    ] {
+        assert_eq!(read(&old(text), &domain()).err(), not_utf8(3), "{text}");
+    }
+    let idn = Domain::parse("müller.example").unwrap();
+    assert_eq!(
+        read(&old("a@b.example\nann@müller.example"), &idn).err(),
+        not_utf8(2)
+    );
+    for text in [
+        "a.example\njürgen@a.example",
+        "a.example\nmüller.example\nann@a.example",
+    ] {
+        assert_eq!(Feed::read(&old(text)).err(), not_utf8(2), "{text}");
+    }
+    let without_mark = saved("ann\nbob", "UTF-16LE").unwrap();
+    assert_eq!(read(&without_mark, &domain()).err(), not_utf8(1));
 }
 
 /// `<U+200B>` as that letter.
@@ -117,7 +150,10 @@ fn exports_say_whose_the_addresses_are() {
                 }
                 Err(why) => vec![format!("refuses {why}")],
             };
-            assert_eq!(lines.join("\n"), expected, "{name}, {encoding}, {end:?}");
+            let found = lines.join("\n");
+            if !is_excused(&found, text, encoding) {
+                assert_eq!(found, expected, "{name}, {encoding}, {end:?}");
+            }
         }
     }
 }
@@ -141,15 +177,15 @@ fn files_as_people_have_them() {
         };
         for encoding in ENCODINGS {
             for end in LINE_ENDS {
-                let Some(file) = saved(&file.replace('\n', end), encoding) else {
+                let Some(bytes) = saved(&file.replace('\n', end), encoding) else {
                     continue;
                 };
-                let rendered = rendered(&read(&file, &domain));
+                let rendered = rendered(&read(&bytes, &domain));
                 let is_right = match expected.strip_prefix("refuses ") {
                     Some(part) => rendered.starts_with("refuses ") && rendered.contains(part),
                     None => rendered.trim_end() == expected,
                 };
-                if !is_right {
+                if !is_right && !is_excused(&rendered, &file, encoding) {
                     faults.push(format!("{name} ({encoding}, {end:?})\n{rendered}"));
                     break;
                 }
@@ -409,7 +445,9 @@ fn a_feed_gives_each_declared_domain_its_names_however_it_is_saved() {
             for end in LINE_ENDS {
                 let file = saved(&text.replace('\n', end), encoding).unwrap();
                 let found = rendered_feed(Feed::read(&file));
-                assert_eq!(found, expected, "{name}: {encoding}, {end:?}");
+                if !is_excused(&found, text, encoding) {
+                    assert_eq!(found, expected, "{name}: {encoding}, {end:?}");
+                }
             }
         }
     }

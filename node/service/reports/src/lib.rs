@@ -28,7 +28,7 @@ pub use holdfast_report_proto::*;
 pub type ResultStream<T> = tokio::sync::mpsc::Receiver<Result<T, holdfast_operations::Error>>;
 
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(bytes)
 }
 
 /// A loss of packets in words: `2.5 %`.

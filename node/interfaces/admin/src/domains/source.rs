@@ -57,6 +57,7 @@ pub(crate) fn to_wire(shown: SourceView) -> wire::Source {
         next_servers: shown.source.next_servers,
         whole: shown.source.whole,
         fetched_at_ms: shown.fetched_at.map_or(0, |at| at.0),
+        is_partial: shown.is_partial,
         error: shown.error.unwrap_or_default(),
     }
 }

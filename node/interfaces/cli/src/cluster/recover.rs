@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use holdfast_cluster::Options;
 use holdfast_cluster::recovery::offline::{self, Merged, Purpose, Restored, Stopped};
+use holdfast_reports::hex;
 use serde_json::{Value, json};
 
 use crate::cli::Global;
@@ -369,8 +370,4 @@ fn merged_json(merged: &Merged) -> Value {
         "nodes_unheard": merged.absent,
         "is_majority": merged.is_majority,
     })
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -12,13 +12,14 @@ use clap::Subcommand;
 use holdfast_admin_proto::Empty;
 use holdfast_cluster::recovery::copy::{self, Contents};
 use holdfast_cluster::recovery::offline::{self, Purpose};
+use holdfast_reports::hex;
 use rustix::fs::{FileType, Mode};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 use tonic::{Code, Response};
 
 use super::backup_file::BackupFile;
-use super::recover::{hex, report};
+use super::recover::report;
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use super::money;
 use crate::cli::Global;
 use crate::client;
-use crate::domain::record;
 use crate::failure::{Exit, Failure};
 use crate::messages::fates;
+use crate::output::csv_line;
 use crate::output::{self, Output};
 
 const EXAMPLE: &str = r#"Example:
@@ -82,14 +82,14 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
     .collect();
     let mut table = output::table(&columns, &columns[2..columns.len() - 1]);
     if asked.csv {
-        output.line(record(&header()))?;
+        output.line(csv_line(&header()))?;
     }
     let mut head = UsagePage::default();
     let mut sums: BTreeMap<String, u128> = BTreeMap::new();
     while let Some(page) = client::next(failed, &mut pages).await? {
         for used in &page.usages {
             if asked.csv {
-                output.line(record(&as_record(&page, used)))?;
+                output.line(csv_line(&as_record(&page, used)))?;
             } else if output.is_json() {
                 output.json("usage/v1", &as_json(&page, used))?;
             } else {
@@ -332,7 +332,7 @@ mod tests {
             ..UsagePage::default()
         };
         assert_eq!(
-            record(&as_record(&page, &used())),
+            csv_line(&as_record(&page, &used())),
             "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18, =4711,30,large:10 basic+2:20,EUR:50.00 EUR:12.50\r"
         );
         let free = Used {
@@ -342,7 +342,7 @@ mod tests {
             ..used()
         };
         assert_eq!(
-            record(&as_record(&page, &free)),
+            csv_line(&as_record(&page, &free)),
             "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18, =4711,30,,\r"
         );
     }

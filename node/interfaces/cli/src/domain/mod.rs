@@ -42,7 +42,6 @@ pub(crate) use change::{DomainChange, Existence, change_line, set};
 pub(crate) use file::Value as KeyValue;
 #[cfg(test)]
 pub(crate) use file::count_domains;
-pub(crate) use file::csv::record;
 use recipients::verify_cache::VerifyCache;
 use setup::Setup;
 use show::{ProvenDomains, as_json, or_none};

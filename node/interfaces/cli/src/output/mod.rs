@@ -207,6 +207,13 @@ pub(crate) fn time(ms: u64) -> Option<String> {
     rfc3339(ms).filter(|_| ms != 0)
 }
 
+/// A row of CSV for [`Output::line`], which adds the LF of its CRLF.
+pub(crate) fn csv_line(cells: &[String]) -> String {
+    let mut row = holdfast_recipient_files::csv::row(cells);
+    row.pop();
+    row
+}
+
 /// For a field of a reply in which an empty text means "not set". JSON then has `null`.
 pub(crate) fn non_empty(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
@@ -226,20 +233,14 @@ pub(crate) fn terminal_columns() -> Option<usize> {
 
 /// Breaks a text between words into lines of at most so many columns.
 pub(crate) fn wrapped(text: &str, columns: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split_whitespace() {
-        let last = lines.len() - 1;
-        let line = &mut lines[last];
-        if line.is_empty() {
-            line.push_str(word);
-        } else if line.chars().count() + 1 + word.chars().count() <= columns {
-            line.push(' ');
-            line.push_str(word);
-        } else {
-            lines.push(word.to_owned());
-        }
-    }
-    lines
+    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    let options = textwrap::Options::new(columns)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    textwrap::wrap(&text, options)
+        .into_iter()
+        .map(String::from)
+        .collect()
 }
 
 /// Truncates a line to `columns` characters, with an ellipsis as the last.

@@ -13,11 +13,9 @@ pub(super) fn key(secret: &str) -> [u8; 16] {
 
 /// Whether `digest`, in hexadecimal, is the right answer to the challenge.
 pub(super) fn is_right(key: &[u8; 16], challenge: &str, digest: &str) -> bool {
-    let digits = digest.as_bytes().chunks(2).map(|pair| {
-        let pair = std::str::from_utf8(pair).ok()?;
-        u8::from_str_radix(pair, 16).ok()
-    });
-    let digest: Option<Vec<u8>> = digits.collect();
+    let digest = data_encoding::HEXLOWER_PERMISSIVE
+        .decode(digest.as_bytes())
+        .ok();
     let Ok(mac) = Hmac::<Md5>::new_from_slice(key) else {
         return false;
     };

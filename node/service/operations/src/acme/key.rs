@@ -49,7 +49,7 @@ fn lines(key: &str, hosts: &[String]) -> Result<Vec<String>, AuthorityError> {
 
 /// A TLSA record `3 1 1`: DANE-EE, with the SHA-256 of the public key (RFC 7671 section 5.1).
 pub fn tlsa_record(host: &str, hash: &[u8; 32]) -> String {
-    let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = data_encoding::HEXLOWER.encode(hash);
     format!("_25._tcp.{host}. TLSA 3 1 1 {hash}")
 }
 

@@ -74,6 +74,7 @@ impl Summary {
         let (plan, extra_steps) = query::subscription(view, &record.name)?.unwrap_or_default();
         let fetched = |record: SourceRecord| SourceView {
             fetched_at: record.fetched_at,
+            is_partial: record.is_partial,
             error: record.fault(now()).map(|(_, why)| why),
             ..SourceView::from_source(&record.source)
         };

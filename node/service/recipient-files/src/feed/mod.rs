@@ -13,6 +13,7 @@ use crate::addresses::dotted_domain;
 use crate::names::Bare;
 use crate::records::Record;
 use crate::table::{self, Titles};
+use crate::text::check_decoded;
 use crate::wanted::Wanted;
 use crate::{
     EVERYONE, LeftOut, RecipientFile, Unusable, columns, json, ldif, read_json, recipients, texts,
@@ -49,7 +50,12 @@ impl Feed {
             if let Some(document) = json::Document::read(&parts.json, "")? {
                 read_json(&document, wanted, &mut found)?;
             }
+            let names = |found: &RecipientFile, text| {
+                check_decoded(found.names.iter().map(String::as_str), text)
+            };
+            names(&found, &parts.json)?;
             feed.read_lines(&parts.lines, wanted, &mut found)?;
+            names(&found, &parts.lines)?;
         }
         feed.lists = declared
             .into_iter()

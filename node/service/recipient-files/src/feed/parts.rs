@@ -4,14 +4,11 @@ use std::collections::BTreeSet;
 
 use holdfast_mail::Domain;
 use serde::de::IgnoredAny;
-use serde_json::{Map, Value};
 
 use super::DOMAINS_MAX;
 use crate::addresses::dotted_domain;
+use crate::json::Document;
 use crate::{Unusable, clean, is_invisible, records};
-
-/// A longer answer is a list.
-const ERROR_BYTES_MAX: usize = 4096;
 
 pub(super) struct Parts {
     pub(super) json: String,
@@ -25,8 +22,11 @@ pub(super) fn split(text: &str, domains: &mut BTreeSet<Domain>) -> Result<Parts,
     // In LDIF, an indented line continues the one above.
     let is_ldif = records::lines(&all).any(|line| line.starts_with("dn:"));
     let mut lines = String::with_capacity(all.len());
-    for line in records::lines(&all) {
+    for (number, line) in (1..).zip(records::lines(&all)) {
         match declared(line).filter(|_| !(is_ldif && line.starts_with(' '))) {
+            Some(domain) if domain.as_str().contains(char::REPLACEMENT_CHARACTER) => {
+                return Err(Unusable::NotUtf8 { line: number });
+            }
             Some(domain) => drop(domains.insert(domain)),
             None => lines.push_str(line),
         }
@@ -53,7 +53,7 @@ fn take_json(text: &str) -> Result<Parts, Unusable> {
             }
             (own, other) = (&mut json, &mut lines);
             (part, rest) = start.split_at(values.byte_offset());
-            if is_error(part) {
+            if Document::read(part, "")?.is_some_and(|it| it.is_error(usize::MAX)) {
                 let line = records::lines(other).count();
                 return Err(Unusable::ErrorAnswer { line });
             }
@@ -65,23 +65,6 @@ fn take_json(text: &str) -> Result<Parts, Unusable> {
         other.extend(part.matches(['\n', '\r']));
     }
     Ok(Parts { json, lines })
-}
-
-/// Whether an API has answered with an error in place of a list: `{"error": "…"}`, or `{"type": "error", …}`.
-fn is_error(answer: &str) -> bool {
-    let fields =
-        (answer.len() <= ERROR_BYTES_MAX).then(|| serde_json::from_str::<Map<_, _>>(answer).ok());
-    fields
-        .flatten()
-        .into_iter()
-        .flatten()
-        .any(|(key, value)| match (key.as_str(), &value) {
-            ("error" | "errors", Value::String(text)) => !text.is_empty(),
-            ("error" | "errors", Value::Array(errors)) => !errors.is_empty(),
-            ("error" | "errors", Value::Object(error)) => !error.is_empty(),
-            ("type" | "status", _) => value == "error",
-            _ => false,
-        })
 }
 
 /// The domain, if the line has only its name. A spreadsheet adds quotes and empty cells.

@@ -10,8 +10,7 @@ use serde::de::IgnoredAny;
 use crate::addresses::Sighting;
 use crate::columns::{self, Survey, title};
 use crate::names::{self, Bare, Named};
-use crate::paging::meaning::is_of_lists_only;
-use crate::paging::signs::{Signs, is_url};
+use crate::paging::signs::{Signs, is_empty, is_url};
 use crate::records::{RECORDS_MAX, Record};
 use crate::wanted::Wanted;
 use crate::{RecipientFile, Unusable, recipients};
@@ -67,8 +66,23 @@ impl<'a> Document<'a> {
         lists.into_values().flatten().map(attributes::flatten)
     }
 
-    /// Whether a file says clearly that it lacks pages. A person sees what an upload changes, so weak signs are
-    /// ignored.
+    /// Whether an API has answered with an error, or with a message in place of `records`.
+    pub(crate) fn is_error(&self, records: usize) -> bool {
+        let objects = self.values.iter().filter(|it| !outline::is_record(**it));
+        objects.flat_map(|it| it.fields()).any(|(key, value)| {
+            let is_filled =
+                !is_empty(&value.text()) && (value.is_scalar() || value.raw.contains('"'));
+            match key.text().as_ref() {
+                "error" | "errors" => is_filled,
+                "message" => is_filled && records == 0,
+                "type" | "status" => value.text() == "error",
+                "success" | "ok" => value.raw == "false",
+                _ => false,
+            }
+        })
+    }
+
+    /// Whether a file says that it lacks pages.
     pub(crate) fn lacks_pages(&self) -> bool {
         let is_alone = self.values.len() == 1;
         let is_page =
@@ -80,10 +94,9 @@ impl<'a> Document<'a> {
         Outline::from_documents(&[*last], &mut signs);
         let lists = self.outline(&mut Signs::default()).lists;
         let records: usize = lists.values().map(Vec::len).sum();
-        signs.more.is_some()
-            || signs
-                .total
-                .is_some_and(|it| it.number > records && is_of_lists_only(&it.field))
+        signs.next.is_some()
+            || signs.more.is_some()
+            || signs.total.is_some_and(|it| it.number > records)
             || signs.pages.is_some_and(|it| it.number > self.values.len())
     }
 

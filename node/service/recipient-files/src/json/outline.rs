@@ -6,16 +6,14 @@ use super::row;
 use super::value::Value;
 use crate::addresses;
 use crate::columns::{self, is_among, title};
-use crate::paging::meaning::{Meaning, is_of_lists_only, is_other_topic};
-use crate::paging::signs::{Signs, is_empty, is_url};
+use crate::paging::signs::{Signs, is_about_pages, is_url};
 use crate::paging::tally::Tally;
 
 /// Longer keys are cut, because the key of a list is read again for each element.
 const KEY_BYTES_MAX: usize = 200;
 
-/// The keys of a link that is an object.
-const RELATIONS: &str = "rel relation";
-const TARGETS: &str = "href url uri link";
+/// The objects whose fields are about the list. The document itself is one too.
+const METADATA: &str = "meta metadata paging pagination links resultinfo page d";
 
 /// The keys of secondary lists, which the paging is not about.
 const SIDE_LISTS: &str = "included includes schemas links messages";
@@ -26,11 +24,16 @@ pub(crate) struct Outline<'a> {
     pub(super) lists: BTreeMap<String, Vec<Value<'a>>>,
     /// Names that are in no list, by their title: a catch-all, or the keys of a map of aliases.
     pub(super) loose: BTreeMap<String, Vec<Value<'a>>>,
+    /// The document has nothing but its records.
+    pub(crate) is_bare: bool,
 }
 
 impl<'a> Outline<'a> {
     pub(super) fn from_documents(documents: &[Value<'a>], signs: &mut Signs) -> Self {
-        let mut outline = Self::default();
+        let mut outline = Self {
+            is_bare: true,
+            ..Self::default()
+        };
         match documents {
             [only] if only.is_object() => outline.object("", *only, signs),
             [only] => outline.list("", only.elements(), signs),
@@ -39,19 +42,11 @@ impl<'a> Outline<'a> {
         outline
     }
 
-    /// The key of the longest list with addresses. If there are several, `signs` learns what their total means.
-    pub(crate) fn main_list(&self, signs: &mut Signs) -> Option<String> {
+    /// The key of the longest list with addresses.
+    pub(crate) fn main_list(&self) -> Option<String> {
         let keys = self.lists.keys().filter(|key| !is_among(key, SIDE_LISTS));
-        let tallies = Vec::from_iter(keys.filter_map(|key| Some((key, self.tally(key)?))));
-        let with_addresses = tallies.iter().filter(|(_, tally)| !tally.hashes.is_empty());
-        let lengths = Vec::from_iter(with_addresses.map(|(_, tally)| tally.records));
-        if lengths.len() > 1 {
-            signs.share_among(&lengths);
-        }
-        let longest = tallies
-            .iter()
-            .max_by_key(|(_, tally)| (tally.hashes.len(), tally.records));
-        longest.map(|(key, _)| (*key).clone())
+        let size = |key: &&String| self.tally(key).map(|it| (it.hashes.len(), it.records));
+        keys.max_by_key(size).cloned()
     }
 
     pub(crate) fn tally(&self, key: &str) -> Option<Tally> {
@@ -68,31 +63,15 @@ impl<'a> Outline<'a> {
         Some(tally)
     }
 
-    /// Whether the list has sentences instead of records: `[{"message": "Try again"}]`. A list at the top has no key
-    /// that shows it to be the right one, so there the records must show it.
-    pub(crate) fn has_only_messages(&self, key: &str) -> bool {
-        let is_message = |record: &Value<'_>| {
-            let mut meanings = record
-                .fields()
-                .map(|(key, _)| Meaning::classify(&key.text()));
-            !record.is_object()
-                || key.is_empty() && !is_record(*record)
-                || meanings
-                    .any(|it| matches!(it, Meaning::Message | Meaning::Error | Meaning::Success))
-        };
-        self.lists
-            .get(key)
-            .is_some_and(|list| !list.is_empty() && list.iter().all(is_message))
-    }
-
     fn object(&mut self, name: &str, object: Value<'a>, signs: &mut Signs) {
-        if let Some(relation) = field(object, RELATIONS) {
-            let target = field(object, TARGETS).map_or("true".into(), Value::text);
-            signs.note_link(&relation.text(), &target);
-        }
+        self.is_bare = false;
         let list = title(name);
+        // A link is `{"rel": "next", "href": …}`, or `"next": {"href": …}`.
+        let is_next = list == "next" || field(object, "rel").is_some_and(|it| it.text() == "next");
+        if let Some(target) = field(object, "href url").filter(|_| is_next) {
+            signs.note("next link", &target.text());
+        }
         let is_map = is_map_of_records(object);
-        let counts_others = is_other_topic(name);
         for (key, value) in object.fields() {
             let own = key.text();
             let own = &own[..own.floor_char_boundary(KEY_BYTES_MAX)];
@@ -110,46 +89,19 @@ impl<'a> Outline<'a> {
                 self.loose.entry(list.clone()).or_default().push(value);
             } else if is_map {
                 self.lists.entry(list.clone()).or_default().push(value);
-            } else if list == "pages" && is_among(own, "total count") {
-                signs.note(name, &value.text());
-            } else if is_among(&list, "paging pagination pager pageinfo") && value.is_scalar() {
-                signs.note_within_paging(own, &value.text());
-            } else if !(counts_others && value.is_scalar()) {
-                self.field(own, value, signs);
+            } else if !value.is_scalar() {
+                self.nested(own, value, signs);
+            } else if list.is_empty() || is_among(&list, METADATA) {
+                signs.note(own, &value.text());
             }
         }
     }
 
-    fn field(&mut self, name: &str, value: Value<'a>, signs: &mut Signs) {
-        if value.is_scalar() {
-            return signs.note(name, &value.text());
-        }
-        let is_about_paging = |(key, _): (Value<'_>, _)| {
-            matches!(
-                Meaning::classify(&key.text()),
-                Meaning::Next | Meaning::Cursor
-            )
-        };
-        let meaning = Meaning::classify(name);
-        match (meaning, field(value, TARGETS).filter(|it| is_filled(*it))) {
-            (Meaning::Next | Meaning::Previous | Meaning::Last, Some(target)) => {
-                signs.note_filled(name);
-                signs.note_link(name, &target.text());
-            }
-            (Meaning::Cursor, _) if value.fields().any(is_about_paging) => {
-                self.object(name, value, signs)
-            }
-            (Meaning::Next | Meaning::Cursor | Meaning::Error, _) if is_filled(value) => {
-                signs.note_filled(name)
-            }
-            (Meaning::Next | Meaning::Cursor | Meaning::Error, _) => signs.note(name, ""),
-            (Meaning::Message | Meaning::Pages, _)
-                if value.is_array() && value.elements().all(Value::is_scalar) =>
-            {
-                value.elements().for_each(|it| signs.note(name, &it.text()));
-            }
-            _ if value.is_object() => self.object(name, value, signs),
-            _ => self.list(name, value.elements(), signs),
+    fn nested(&mut self, name: &str, value: Value<'a>, signs: &mut Signs) {
+        if value.is_object() {
+            self.object(name, value, signs);
+        } else {
+            self.list(name, value.elements(), signs);
         }
     }
 
@@ -158,29 +110,18 @@ impl<'a> Outline<'a> {
         let elements = Vec::from_iter(elements);
         let is_list = |value: &Value<'_>| value.elements().any(Value::is_object);
         let has_lists = elements.iter().any(is_list);
-        let is_about_paging = is_among(&key, "meta metadata paging pagination");
         let is_alone =
             matches!(elements[..], [only] if key.is_empty() || field(only, "count size").is_some());
         let mut records = Vec::new();
         for element in elements {
             if is_list(&element) {
                 self.list(name, element.elements(), signs);
-            } else if has_lists || is_about_paging {
+            } else if has_lists {
                 // The element is metadata, like the total in `[[…], 250]`.
-                self.field("element", element, signs);
+                self.object("", element, signs);
             } else if is_wrapper(element, is_alone) {
                 self.object(name, element, signs);
             } else {
-                if key == "links"
-                    && element
-                        .fields()
-                        .any(|(_, it)| it.text().eq_ignore_ascii_case("next"))
-                {
-                    signs.note_link(
-                        "next",
-                        &field(element, TARGETS).map_or("true".into(), Value::text),
-                    );
-                }
                 records.push(element);
             }
         }
@@ -194,12 +135,6 @@ fn field<'a>(object: Value<'a>, keys: &str) -> Option<Value<'a>> {
     scalars
         .find(|(key, _)| is_among(&title(&key.text()), keys))
         .map(|(_, value)| value)
-}
-
-fn is_filled(value: Value<'_>) -> bool {
-    value.is_scalar() && !is_empty(&value.text())
-        || value.elements().any(is_filled)
-        || value.fields().any(|(_, value)| is_filled(value))
 }
 
 fn has_address(value: Value<'_>) -> bool {
@@ -216,8 +151,8 @@ pub(super) fn is_record(object: Value<'_>) -> bool {
 fn is_wrapper(element: Value<'_>, is_alone: bool) -> bool {
     let shows_it = |(key, value): (Value<'_>, Value<'_>)| {
         let key = title(&key.text());
-        is_of_lists_only(&key)
-            || is_among(&key, RELATIONS)
+        is_about_pages(&key)
+            || key == "rel"
             || is_alone && value.elements().any(is_record) && !key.contains("mail")
     };
     !is_record(element) && element.fields().any(shows_it)

@@ -1,7 +1,7 @@
 //! Joins the pages of a list, and decides after each one whether the list is whole.
 //!
-//! Without a link, the request for the next page is a guess, which a server may ignore or understand otherwise. So only
-//! results count: a record counts once, and the highest total that any page has stated must be reached.
+//! A server may ignore the number of a page, or count otherwise. So only results count: a record counts once, and the
+//! highest total that any page has stated must be reached.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,11 @@ use holdfast_mail::Domain;
 use super::page::LONG_LIST;
 use super::signs::{Signs, Stated, raise};
 use super::{Field, Form, Gap, List, Next, NoList, Page};
+use crate::columns::{is_among, title};
+
+/// The parameters of a URL that number its pages, and those that number its records.
+const PAGE_PARAMETERS: &str = "page pagenumber pagenum pageno pageindex";
+const OFFSET_PARAMETERS: &str = "offset start startindex startat skip first";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -18,35 +23,54 @@ pub enum Step {
     End(Option<Gap>),
 }
 
+/// The parameter that selects a page.
+struct Numbering {
+    parameter: String,
+    first: usize,
+}
+
 #[derive(Default)]
 pub struct Pages {
-    /// What the source's URL asks for.
-    query: Signs,
     is_declared_whole: bool,
+    numbering: Option<Numbering>,
+    /// A page has had a field for the next one.
+    is_linked: bool,
     list: List,
     may_be_prose: bool,
     form: Option<Form>,
-    first_signs: Signs,
     first_records: usize,
+    /// The number of pages that had records.
     pages: usize,
-    /// The number of pages, without those whose URL was a guess and that were empty.
-    real_pages: usize,
     /// The number of records including repeated ones. `records` counts each one once.
     received: usize,
     records: usize,
     hashes: BTreeSet<u64>,
     highest_total: Option<Stated>,
     highest_pages: Option<Stated>,
-    /// Why the latest request was made, if it was a guess.
-    guessed_for: Option<Gap>,
 }
 
 impl Pages {
     /// `query`: of the source's URL. If its answers are declared whole, a total alone leads to no further request.
     pub fn new(query: &[Field], is_declared_whole: bool) -> Self {
+        let numbering = query.iter().find_map(|Field { name, value }| {
+            let is_number = [PAGE_PARAMETERS, OFFSET_PARAMETERS]
+                .iter()
+                .any(|it| is_among(&title(name), it));
+            let (parameter, first) = (name.clone(), value.parse().ok()?);
+            is_number.then_some(Numbering { parameter, first })
+        });
+        // Servers count from 0 or from 1.
+        let later = numbering.as_ref().filter(|it| it.first > 1);
+        let gap = later.map(|it| Gap::Skipped {
+            field: it.parameter.clone(),
+        });
         Self {
-            query: Signs::of_query(query),
             is_declared_whole,
+            numbering,
+            list: List {
+                gap,
+                ..List::default()
+            },
             ..Self::default()
         }
     }
@@ -66,32 +90,31 @@ impl Pages {
 
     pub fn add(&mut self, page: Page) -> Step {
         let Page { signs, tally, .. } = page;
-        if self.pages == 0 {
-            self.form = page.form;
-            self.first_signs = signs.clone();
-            self.first_records = tally.records;
-        }
         self.list.names.extend(page.names);
+        self.list.gap = self.list.gap.take().or(page.gap);
         self.may_be_prose |= page.may_be_prose;
+        raise(&mut self.highest_total, signs.total.clone());
+        raise(&mut self.highest_pages, signs.pages.clone());
         let repeats = tally
             .hashes
             .iter()
             .filter(|it| self.hashes.contains(it))
             .count();
-        if self.guessed_for.is_some() && repeats > 0 && repeats == tally.hashes.len() {
-            return Step::End(self.guessed_for.take());
+        if !self.is_linked && repeats > 0 && repeats == tally.hashes.len() {
+            // The server has ignored the number of the page.
+            return Step::End(self.shortfall().or(Some(Gap::UnknownPaging)));
         }
-        let skipped = self.skipped(&signs).map(|field| Gap::Skipped { field });
-        self.list.gap = self.list.gap.take().or(skipped).or(page.gap);
-        self.pages += 1;
-        self.real_pages += usize::from(self.guessed_for.is_none() || tally.records > 0);
+        self.pages += usize::from(tally.records > 0);
         self.received += tally.records;
         self.records += tally.records - repeats;
         self.hashes.extend(tally.hashes);
-        raise(&mut self.highest_total, signs.total.clone());
-        raise(&mut self.highest_total, signs.count.clone());
-        raise(&mut self.highest_pages, signs.pages.clone());
-        self.step(signs, tally.records)
+        self.is_linked |= signs.is_linked;
+        if self.form.is_none() {
+            self.form = page.form;
+            self.first_records = tally.records;
+            self.numbering = self.numbering.take().or_else(|| self.numbering_of(&signs));
+        }
+        self.step(signs, tally.records, page.is_bare)
     }
 
     /// Returns the joined list. `end` is the reason if the last page was possibly not reached.
@@ -99,7 +122,8 @@ impl Pages {
     /// # Errors
     /// All pages together may be an error message, or have no name.
     pub fn finish(mut self, end: Option<Gap>, domain: &Domain) -> Result<List, NoList> {
-        self.list.gap = end.or(self.list.gap);
+        let gaps = end.into_iter().chain(self.list.gap);
+        self.list.gap = gaps.min_by_key(Gap::is_normal);
         if self.list.names.len() < LONG_LIST && self.may_be_prose {
             Err(NoList::MayBeError)
         } else if self.list.names.is_empty() && self.list.gap.is_none() {
@@ -109,134 +133,70 @@ impl Pages {
         }
     }
 
-    /// Decides whether to ask for another page. `signs` and `records` are those of the latest page.
-    fn step(&mut self, signs: Signs, records: usize) -> Step {
-        if let Some(next) = signs.next {
-            self.guessed_for = None;
-            return Step::Ask(next);
-        }
-        // If the server gave a link or cursor for this page and gives none now, this page is the last.
-        let was_linked = self.pages > 1 && self.guessed_for.is_none();
-        let can_go_on = !was_linked && records > 0;
-        let open_end = self.open_end(&signs, records).filter(|_| can_go_on);
-        let more = signs
-            .more
-            .clone()
-            .or(open_end)
-            .map(|field| Gap::More { field });
-        let gap = self.shortfall().or(more);
-        match self.guess(&signs) {
-            Some(next) if can_go_on && gap.is_some() => {
-                self.guessed_for = gap;
-                Step::Ask(next)
-            }
-            _ => Step::End(gap),
-        }
+    /// How the first page says that it is one of several, if the URL does not.
+    fn numbering_of(&self, signs: &Signs) -> Option<Numbering> {
+        let is_short = self.shortfall().is_some() && !self.is_declared_whole;
+        let (parameter, first) = match (&signs.total, signs.page_number) {
+            // SCIM, RFC 7644 section 3.4.2.4.
+            (Some(total), _) if total.field == "totalResults" => ("startIndex", 1),
+            (_, Some(first @ (0 | 1))) => ("page", first),
+            _ if is_short || signs.pages.is_some() => ("page", 1),
+            _ => return None,
+        };
+        let parameter = parameter.to_owned();
+        Some(Numbering { parameter, first })
     }
 
-    /// The field which shows that a page before this one is missing. Servers count from 0 or from 1.
-    fn skipped(&self, signs: &Signs) -> Option<String> {
-        if self.pages == 0 {
-            let places = [
-                &self.query.page_number,
-                &self.query.offset,
-                &signs.page_number,
-                &signs.offset,
-            ];
-            let later = places.into_iter().flatten().find(|it| it.number > 1);
-            return later.map(|it| it.field.clone()).or(signs.previous.clone());
+    /// Decides whether to ask for another page. The arguments describe the latest one.
+    fn step(&self, signs: Signs, records: usize, is_bare: bool) -> Step {
+        if let Some(next) = signs.next {
+            return Step::Ask(next);
         }
-        let first = self.first_signs.page_number.as_ref()?;
-        let this = signs.page_number.as_ref()?;
-        (this.number > first.number + self.pages).then(|| this.field.clone())
+        let gap = self
+            .shortfall()
+            .or(signs.more.map(|field| Gap::More { field }));
+        let Some(Numbering { parameter, first }) =
+            self.numbering.as_ref().filter(|_| !self.is_linked)
+        else {
+            return Step::End(gap.or((!is_bare && !self.is_linked).then_some(Gap::UnknownPaging)));
+        };
+        if matches!(self.form, Some(Form::Xml)) {
+            // Its records are not counted, so its last page cannot be known.
+            return Step::End(Some(Gap::UnknownPaging));
+        }
+        let is_last = records < self.first_records
+            || (self.highest_total.as_ref()).is_some_and(|it| it.number == self.records)
+            // A server that counts from 0 may state the number of its last page.
+            || self.highest_pages.is_some() && *first == 1;
+        if records == 0 || is_last && gap.is_none() {
+            return Step::End(gap);
+        }
+        let counts_records = is_among(&title(parameter), OFFSET_PARAMETERS);
+        let passed = if counts_records {
+            self.received
+        } else {
+            self.pages
+        };
+        Step::Ask(Next::parameter(parameter, first.saturating_add(passed)))
     }
 
     /// The gap, if fewer records or pages have come than the server has stated.
     fn shortfall(&self) -> Option<Gap> {
-        if let Some(total) = self
+        let total = self
             .highest_total
-            .as_ref()
-            .filter(|it| it.number > self.records)
-        {
-            return Some(Gap::Total {
-                field: total.field.clone(),
-                total: total.number,
-                records: self.records,
-            });
-        }
+            .clone()
+            .filter(|it| it.number > self.records);
         let pages = self
             .highest_pages
             .clone()
-            .filter(|it| it.number > self.real_pages)?;
-        Some(Gap::More { field: pages.field })
-    }
-
-    /// The field which shows that the list comes in pages, unless something shows that this one is the last.
-    fn open_end(&self, signs: &Signs, records: usize) -> Option<String> {
-        let is_reached =
-            |total: &Option<Stated>| total.as_ref().is_some_and(|it| it.number == self.records);
-        if signs.is_last || self.pages > 1 && is_reached(&self.highest_total) {
-            return None;
-        }
-        if signs.cursor.is_some() {
-            return signs.cursor.clone();
-        }
-        let is_short = records < self.first_records
-            || signs
-                .page_size
-                .as_ref()
-                .is_some_and(|it| records < it.number);
-        // A server that counts from 0 may state the number of its last page.
-        let is_from_zero = self
-            .first_signs
-            .page_number
-            .as_ref()
-            .is_some_and(|it| it.number == 0);
-        let is_last_page = signs.pages.is_some() && !is_from_zero;
-        if is_short || is_last_page || is_reached(&signs.total) {
-            return None;
-        }
-        let sizes = [&signs.page_size, &self.query.page_size];
-        let full = sizes
-            .into_iter()
-            .flatten()
-            .filter(|it| it.number == records);
-        let places = [
-            &signs.page_number,
-            &signs.offset,
-            &self.query.page_number,
-            &self.query.offset,
-        ];
-        let passed = self.highest_total.iter().filter(|_| self.pages > 1);
-        full.chain(places.into_iter().flatten())
-            .chain(passed)
-            .next()
-            .map(|it| it.field.clone())
-    }
-
-    fn guess(&self, signs: &Signs) -> Option<Next> {
-        let page = |name: &str, first: usize| Some(Next::parameter(name, first + self.pages));
-        let offset = |name: &str, first: usize| Some(Next::parameter(name, first + self.received));
-        if let Some(first) = &self.query.page_number {
-            return page(&first.field, first.number);
-        }
-        if let Some(first) = &self.query.offset {
-            return offset(&first.field, first.number);
-        }
-        if let Some(first) = &self.first_signs.page_number {
-            return page("page", first.number);
-        }
-        if let Some(first) = &self.first_signs.offset {
-            return offset(&first.field, first.number);
-        }
-        if signs.next_number == Some(1 + self.pages) {
-            return page("page", 1);
-        }
-        // The server may count from 0. Only a stated number would show that a page was skipped.
-        match self.shortfall().filter(|_| !self.is_declared_whole)? {
-            // SCIM, RFC 7644 section 3.4.2.4.
-            Gap::Total { field, .. } if field == "totalResults" => offset("startIndex", 1),
-            _ => page("page", 1),
-        }
+            .filter(|it| it.number > self.pages);
+        let of_total = |Stated { field, number }| Gap::Total {
+            field,
+            total: number,
+            records: self.records,
+        };
+        total
+            .map(of_total)
+            .or(pages.map(|it| Gap::More { field: it.field }))
     }
 }

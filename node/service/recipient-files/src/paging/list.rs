@@ -37,6 +37,10 @@ pub enum Gap {
     More { field: String },
     #[error("\"{field}\" shows that a page was skipped; the URL must name the first page")]
     Skipped { field: String },
+    #[error(
+        "the answer does not show that it is complete; if it is, the provider can declare it whole"
+    )]
+    UnknownPaging,
     #[error("its next page is not on the same server")]
     OtherServer,
     #[error("its pages lead in a circle")]
@@ -68,17 +72,14 @@ pub enum Gap {
 impl Gap {
     /// Whether the fetch was aborted. The other gaps come from the content of the responses.
     pub fn is_failure(&self) -> bool {
-        match self {
-            Self::PageFailed { .. } | Self::TooLong { .. } | Self::TooSlow { .. } => true,
-            Self::Total { .. }
-            | Self::More { .. }
-            | Self::Skipped { .. }
-            | Self::OtherServer
-            | Self::Circle
-            | Self::InvalidJson
-            | Self::LeftOut { .. }
-            | Self::NotInGraph
-            | Self::Referral { .. } => false,
-        }
+        matches!(
+            self,
+            Self::PageFailed { .. } | Self::TooLong { .. } | Self::TooSlow { .. }
+        )
+    }
+
+    /// Whether the source works as it should, and only cannot show that it has listed everyone.
+    pub fn is_normal(&self) -> bool {
+        matches!(self, Self::UnknownPaging | Self::NotInGraph)
     }
 }

@@ -1,22 +1,16 @@
-//! Reads paginated HTTP responses, and decides whether the list is *whole* (complete). Mail for a name that a whole
-//! list lacks is rejected permanently, without review. So any possible sign of further pages makes it incomplete.
+//! Reads paginated HTTP responses, and decides whether the list is *whole* (complete). A whole list removes the names
+//! that it lacks, without review. So only these answers are whole, and any other one only adds names:
 //!
-//! | question | file |
-//! |---|---|
-//! | What does the name of a field mean? | `meaning.rs` |
-//! | What is outside the records? | `signs.rs`; `../json/outline.rs`, `text.rs` and `xml.rs` find the fields |
-//! | Is an answer a page of the list, or an error? | `page.rs` |
-//! | Which page is next, and is the list whole? | `joining.rs` |
-//! | Why is it not? | `list.rs` |
+//! - plain text or a bare array, unless a header names a next page or a higher total;
+//! - links, `nextPageToken`, SCIM or numbered pages, followed to their end.
+//!
+//! `signs.rs` has the fields and headers that say so, `page.rs` reads one answer, and `joining.rs` finds the next one.
 
 mod joining;
 mod list;
-pub(crate) mod meaning;
 mod page;
 pub(crate) mod signs;
 pub(crate) mod tally;
-mod text;
-mod xml;
 
 pub use joining::{Pages, Step};
 pub use list::{Gap, List};

@@ -1,16 +1,17 @@
 //! Reads one HTTP response as a page of a list of recipients.
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 
 use holdfast_mail::Domain;
 use serde::{Deserialize, Serialize};
 
+use super::Gap;
 use super::signs::{Field, Signs};
 use super::tally::Tally;
-use super::{Gap, text, xml};
-use crate::json::{self, Outline};
+use crate::csv::SEPARATORS;
 use crate::wanted::Wanted;
-use crate::{RecipientFile, Unusable, clean, read_lines, records, texts};
+use crate::{RecipientFile, Unusable, clean, json, read_lines, records, texts};
 
 /// An answer with at least this many names is a list, not an error message.
 pub(super) const LONG_LIST: usize = 3;
@@ -21,7 +22,7 @@ const TITLES_LETTERS_MAX: usize = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Form {
     Json { key: Option<String> },
-    Xml { element: String },
+    Xml,
     Lines { titles: String },
 }
 
@@ -31,8 +32,8 @@ pub enum NoList {
     Unusable(#[from] Unusable),
     #[error("the answer is an error message")]
     Error,
-    #[error("the XML is cut off or not valid")]
-    InvalidXml,
+    #[error("the XML is cut off")]
+    XmlCutOff,
     #[error("the answer does not continue the list of the first page")]
     OtherForm,
     #[error(
@@ -49,6 +50,8 @@ pub struct Page {
     pub(super) form: Option<Form>,
     pub(super) tally: Tally,
     pub(super) signs: Signs,
+    /// The answer is plain text or a bare array, so only its headers can speak of further pages.
+    pub(super) is_bare: bool,
     /// A name may be from a sentence: `Unauthorized`, or an error with the webmaster's address.
     pub(super) may_be_prose: bool,
     /// Set if a part of this page could not be read.
@@ -77,114 +80,100 @@ impl Page {
         for text in texts {
             let cleaned = clean(&text);
             let form = if let Some(document) = json::Document::read(&text, &cleaned)? {
-                let outline = document.outline(&mut page.signs);
-                page.may_be_prose |=
-                    !document.recipients(&outline, Wanted::One(&domain), &mut found)?;
-                page.take_json(&outline, first)
+                page.take_json(&document, &domain, &mut found, first)?
             } else {
                 read_lines(&cleaned, &domain, &mut found)?;
-                match xml::Document::read(&cleaned) {
-                    Some(document) => page.take_xml(&document, first),
-                    None => page.take_lines(&cleaned, &found.names, first),
-                }
+                page.take_lines(&cleaned, found.names.len(), first)?
             };
-            if page.signs.is_error
-                || page.signs.has_message
-                    && page.tally.records == 0
-                    && found.names.len() < LONG_LIST
-            {
-                return Err(NoList::Error);
+            if first.is_some_and(|it| discriminant(it) != discriminant(&form)) {
+                return Err(NoList::OtherForm);
             }
-            page.form = Some(form?);
+            found.check_decoded(&cleaned, &domain)?;
+            page.form = Some(form);
         }
-        page.signs.settle_size();
         let lines = found.left_out.about_recipients();
         page.gap = page.gap.or(lines.map(|lines| Gap::LeftOut { lines }));
         page.names = found.names;
         Ok(page)
     }
 
-    fn take_json(&mut self, outline: &Outline<'_>, first: Option<&Form>) -> Result<Form, NoList> {
+    fn take_json(
+        &mut self,
+        document: &json::Document<'_>,
+        domain: &Domain,
+        found: &mut RecipientFile,
+        first: Option<&Form>,
+    ) -> Result<Form, NoList> {
+        let outline = document.outline(&mut self.signs);
+        let has_plain_names = document.recipients(&outline, Wanted::One(domain), found)?;
         let key = match first {
-            None => outline.main_list(&mut self.signs),
-            Some(Form::Json { key: None }) => Some(
-                outline
-                    .main_list(&mut self.signs)
-                    .ok_or(NoList::OtherForm)?,
-            ),
-            Some(Form::Json { key }) => key.clone(),
-            Some(_) => return Err(NoList::OtherForm),
+            Some(Form::Json { key: Some(key) }) => Some(key.clone()),
+            _ => outline.main_list(),
         };
-        if let Some(key) = &key {
-            self.tally = outline.tally(key).ok_or(NoList::OtherForm)?;
-            let is_few_words =
-                key.is_empty() && self.may_be_prose && self.tally.records < LONG_LIST;
-            let has_no_record = self.tally.hashes.is_empty() && outline.has_only_messages(key);
-            if first.is_some() && (is_few_words || has_no_record) {
-                return Err(NoList::Error);
-            }
+        let tally = key.as_ref().and_then(|key| outline.tally(key));
+        let has_list = tally.is_some();
+        self.tally = tally.unwrap_or_default();
+        if document.is_error(self.tally.records) {
+            return Err(NoList::Error);
         }
+        // A later page that is an error must not pass for the empty page after the last one, or for one without names.
+        let is_few_words = self.tally.records > 0 && self.tally.hashes.is_empty()
+            || !has_plain_names && self.tally.records < LONG_LIST && outline.is_bare;
+        if first.is_some() && (!has_list || is_few_words) {
+            return Err(NoList::OtherForm);
+        }
+        self.is_bare = outline.is_bare;
+        self.may_be_prose |= !has_plain_names || !has_list;
         Ok(Form::Json { key })
     }
 
-    fn take_xml(
-        &mut self,
-        document: &xml::Document<'_>,
-        first: Option<&Form>,
-    ) -> Result<Form, NoList> {
-        let element = match first {
-            _ if document.is_cut_off => return Err(NoList::InvalidXml),
-            None => document.record_name().unwrap_or_default(),
-            Some(Form::Xml { element }) => element.clone(),
-            Some(_) => return Err(NoList::OtherForm),
-        };
-        self.tally = document.outline(&element, &mut self.signs);
-        self.may_be_prose = self.tally.records == 0;
-        if first.is_some() && self.may_be_prose {
-            return Err(NoList::OtherForm);
-        }
-        Ok(Form::Xml { element })
-    }
-
+    /// `names`: how many recipients the text has.
     fn take_lines(
         &mut self,
         text: &str,
-        names: &BTreeSet<String>,
+        names: usize,
         first: Option<&Form>,
     ) -> Result<Form, NoList> {
         let records = records::parse(text)?;
-        let lines = || {
-            records
-                .iter()
-                .filter(|it| !it.is_comment)
-                .map(|it| it.text.trim())
-        };
-        let own_titles = String::from_iter(
-            lines()
-                .take(1)
-                .flat_map(str::chars)
-                .take(TITLES_LETTERS_MAX),
-        );
-        let titles = match first {
-            None => &own_titles,
-            Some(Form::Lines { titles }) => titles,
-            Some(_) => return Err(NoList::OtherForm),
-        };
-        self.tally = text::outline(&records, titles, names, &mut self.signs);
+        let lines = records.iter().filter(|it| !it.is_comment);
+        let lines = lines.map(|it| it.text.trim());
         let is_plain =
-            lines().all(|line| line.contains('@') && !line.contains(char::is_whitespace));
+            (lines.clone()).all(|it| it.contains('@') && !it.contains(char::is_whitespace));
         self.may_be_prose |= !is_plain;
-        let has_rows = self.tally.records > 0;
-        let continues = is_plain && has_rows
-            || own_titles == *titles && (has_rows || records.len() == 1)
-            || names.len() >= LONG_LIST
-            || has_rows && lines().all(|line| text::is_row_below(titles, line));
-        if first.is_some() && !continues {
-            return Err(NoList::OtherForm);
+        // A list may begin with `<ann@shop.example>`.
+        if text.trim_start().starts_with('<') && text.contains("</") {
+            text.trim_end().ends_with('>').ok_or(NoList::XmlCutOff)?;
+            (first.is_none() || text.contains('@')).ok_or(NoList::OtherForm)?;
+            return Ok(Form::Xml);
         }
-        if json::is_within(text) {
-            self.gap = Some(Gap::InvalidJson);
+        // PHP appends this to what a script has printed so far, and leaves the status at 200.
+        if lines.clone().any(|it| it.starts_with("Fatal error")) {
+            return Err(NoList::Error);
         }
+        let own_titles = lines.clone().take(1).flat_map(str::chars);
+        let own_titles = String::from_iter(own_titles.take(TITLES_LETTERS_MAX));
+        let has_titles = !own_titles.contains('@') && own_titles.contains(SEPARATORS);
+        for line in lines.clone().skip(usize::from(has_titles)) {
+            self.tally.add_text(line);
+        }
+        if let Some(Form::Lines { titles }) = first {
+            let has_rows =
+                self.tally.records > 0 && lines.clone().all(|it| is_row_below(titles, it));
+            (is_plain || own_titles == *titles || names >= LONG_LIST || has_rows)
+                .ok_or(NoList::OtherForm)?;
+        }
+        self.gap = json::is_within(text).then_some(Gap::InvalidJson);
+        self.is_bare = true;
         Ok(Form::Lines { titles: own_titles })
     }
+}
+
+/// Whether the line has an address and as many cells as the titles, and is no sentence.
+fn is_row_below(titles: &str, line: &str) -> bool {
+    let cells = |line: &str| line.split(SEPARATORS).count();
+    line.contains('@')
+        && cells(line) > 1
+        && cells(line) == cells(titles)
+        && !line.contains(", ")
+        && !line.contains("; ")
 }

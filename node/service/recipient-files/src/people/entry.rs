@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::field::{Field, Rank, State};
 use crate::columns::{has_part, title};
 use crate::table::Titles;
+use crate::text::check_decoded;
 use crate::{Unusable, addresses, clean, json, ldif, powershell, records, texts};
 
 /// Longer names are cut.
@@ -133,6 +134,8 @@ pub fn entries(file: &[u8]) -> Result<Vec<Entry>, Unusable> {
         } else {
             entries.extend(of_table(&cleaned)?);
         }
+        let fields = entries.iter().flat_map(|entry| &entry.0);
+        check_decoded(fields.map(|(_, value)| value.as_str()), &cleaned)?;
     }
     Ok(entries)
 }

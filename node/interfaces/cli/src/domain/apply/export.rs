@@ -12,13 +12,13 @@ use super::concurrent::Concurrent;
 use super::require_own_settings;
 use crate::client::{self, Client};
 use crate::domain::file::Value;
-use crate::domain::file::csv::record;
 use crate::domain::file::entry::keys;
 use crate::domain::pickup_acl;
 use crate::domain::route::typed;
 use crate::domain::{ProvenDomains, flags, recipients, route};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::output::csv_line;
 
 /// The most characters in a spreadsheet's cell. A spreadsheet cuts off the rest without a warning.
 const CELL_CHARS_MAX: usize = 32_767;
@@ -199,14 +199,14 @@ fn as_csv(domains: &[Keys]) -> Vec<String> {
     if titles.is_empty() {
         return Vec::new();
     }
-    let mut lines = vec![record(&titles)];
+    let mut lines = vec![csv_line(&titles)];
     for domain in domains {
         let cells = titles.iter().map(|key| match domain.get(key) {
             Some(Value::Text(text)) => text.clone(),
             Some(Value::List(texts)) => cell(domain, key, texts),
             None => String::new(),
         });
-        lines.push(record(&cells.collect::<Vec<_>>()));
+        lines.push(csv_line(&cells.collect::<Vec<_>>()));
     }
     lines
 }

@@ -1,24 +1,15 @@
-//! Reads and writes CSV (RFC 4180): a header row with the column titles, and a row for each domain. The reader
-//! accepts comma, semicolon or tab as the separator.
+//! Reads domains from a table: a row of titles, and a row for each domain.
+
+use holdfast_recipient_files::csv::{self, CsvRow, SEPARATORS, separator_of};
 
 use super::entry::{is_ignored_column, plain_key};
 use super::{Field, Mistake, Row, Value};
 
-const SEPARATORS: [char; 3] = [',', ';', '\t'];
-
-/// A row, with the line that it begins in.
-struct Record {
-    line: usize,
-    cells: Vec<String>,
-}
-
-impl Record {
-    /// An empty row, or a comment.
-    fn is_blank(&self) -> bool {
-        let mut cells = self.cells.iter().map(|cell| cell.trim());
-        let first = cells.next().unwrap_or_default();
-        first.starts_with('#') && !is_error(first) || first.is_empty() && cells.all(str::is_empty)
-    }
+/// An empty row, or a comment.
+fn is_blank(row: &CsvRow) -> bool {
+    let mut cells = row.cells.iter().map(|cell| cell.trim());
+    let first = cells.next().unwrap_or_default();
+    first.starts_with('#') && !is_error(first) || first.is_empty() && cells.all(str::is_empty)
 }
 
 /// The number of lines that are searched for the header row. Comments and empty lines do not count.
@@ -67,11 +58,16 @@ pub(super) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
     let text = "\n".repeat(at) + text.splitn(at + 1, '\n').last().unwrap_or_default();
     let separator = separator_line(line)
         .unwrap_or_else(|| separator_of(text.lines().nth(at).unwrap_or_default()));
-    let records = records(&text, separator).map_err(|mistake| vec![mistake])?;
-    let mut records = records.into_iter().filter(|record| !record.is_blank());
-    let titles = records.next().unwrap_or(Record {
+    let records = csv::rows(&text, separator);
+    if let Some(row) = records.iter().find(|it| it.has_stray_quote) {
+        let text = "a quote (\") is not closed, or text follows the closing quote";
+        return Err(vec![Mistake::new(row.line, text)]);
+    }
+    let mut records = records.into_iter().filter(|row| !is_blank(row));
+    let titles = records.next().unwrap_or(CsvRow {
         line: at + 1,
         cells: Vec::new(),
+        has_stray_quote: false,
     });
     // In a table with a column `Domain`, a column `Name` has the customer's name.
     let has_domain = titles
@@ -108,9 +104,9 @@ pub(super) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
 
 /// Pairs the non-empty cells of a row with their titles. `are_own` marks the columns to ignore.
 fn fields(
-    titles: &Record,
+    titles: &CsvRow,
     are_own: &[bool],
-    record: Record,
+    record: CsvRow,
     separator: char,
 ) -> Result<Vec<Field>, String> {
     let mut fields = Vec::new();
@@ -154,107 +150,9 @@ pub(super) fn separator_line(line: &str) -> Option<char> {
     SEPARATORS.contains(&separator).then_some(separator)
 }
 
-fn separator_of(titles: &str) -> char {
-    let count = |separator: char| titles.matches(separator).count();
-    let most = SEPARATORS
-        .into_iter()
-        .max_by_key(|separator| count(*separator));
-    most.unwrap_or(',')
-}
-
-fn records(text: &str, separator: char) -> Result<Vec<Record>, Mistake> {
-    let mut records = Vec::new();
-    let mut cells = Vec::new();
-    let mut cell = String::new();
-    // For errors: the line of the opening quote. It moves from `quoted` to `closed` at the closing quote.
-    let (mut quoted, mut closed): (Option<usize>, Option<usize>) = (None, None);
-    let mut line = 1;
-    let mut begin = 1;
-    let mut letters = text.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '"' if quoted.is_some() => {
-                if letters.next_if_eq(&'"').is_some() {
-                    cell.push('"');
-                } else {
-                    closed = quoted.take();
-                }
-            }
-            '"' if closed.is_none() && cell.trim().is_empty() => {
-                cell.clear();
-                quoted = Some(line);
-            }
-            '\n' if quoted.is_none() => {
-                cells.push(std::mem::take(&mut cell));
-                let cells = std::mem::take(&mut cells);
-                records.push(Record { line: begin, cells });
-                closed = None;
-                line += 1;
-                begin = line;
-            }
-            letter if letter == separator && quoted.is_none() => {
-                cells.push(std::mem::take(&mut cell));
-                closed = None;
-            }
-            letter => {
-                if let Some(line) = closed.filter(|_| !letter.is_whitespace()) {
-                    let text = "there is text after the closing quote (\"); one quote is missing, or too many";
-                    return Err(Mistake::new(line, text));
-                }
-                line += usize::from(letter == '\n');
-                cell.push(letter);
-            }
-        }
-    }
-    if let Some(line) = quoted {
-        return Err(Mistake::new(line, "the quote (\") is not closed"));
-    }
-    cells.push(cell);
-    records.push(Record { line: begin, cells });
-    Ok(records)
-}
-
-/// One record of RFC 4180, without the LF at its end.
-pub(crate) fn record(fields: &[String]) -> String {
-    let quoted = fields.iter().map(|field| {
-        // A spreadsheet would run such a cell as a formula.
-        let blank = if field.starts_with(['=', '+', '-', '@']) {
-            " "
-        } else {
-            ""
-        };
-        let field = format!("{blank}{field}");
-        if field.contains(['"', ',', '\r', '\n']) {
-            format!("\"{}\"", field.replace('"', "\"\""))
-        } else {
-            field
-        }
-    });
-    format!("{}\r", quoted.collect::<Vec<_>>().join(","))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_record_is_read_as_it_was_written() {
-        let fields = ["a", "b,c", "d\"e", "", "f\ng"].map(str::to_owned);
-        let written = record(&fields);
-        assert_eq!(written, "a,\"b,c\",\"d\"\"e\",,\"f\ng\"\r");
-        let text = written.trim_end_matches('\r');
-        let read = records(&format!("{text}\nlast"), ',').unwrap();
-        assert_eq!(read[0].cells, fields);
-        assert_eq!(
-            (read[1].line, &read[1].cells[..]),
-            (3, &["last".to_owned()][..])
-        );
-        for text in ["a,\"b\nc,d\n", "a,\"b\nc,\"d\n", "a,\"b\"c\n"] {
-            assert_eq!(records(text, ',').err().unwrap().line, 1, "{text}");
-        }
-        // Inches, not a quote.
-        assert_eq!(records("5\",b", ',').unwrap()[0].cells, ["5\"", "b"]);
-    }
 
     #[test]
     fn an_error_of_a_spreadsheet_is_no_comment() {

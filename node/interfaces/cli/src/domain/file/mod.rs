@@ -12,6 +12,7 @@ pub(crate) mod toml;
 use std::collections::BTreeMap;
 
 use holdfast_mail::Domain;
+use holdfast_recipient_files::Unusable;
 
 use crate::output::plain;
 use entry::{Entry, plain_key};
@@ -39,6 +40,18 @@ pub(super) struct Field {
 pub(crate) enum Value {
     Text(String),
     List(Vec<String>),
+}
+
+impl Value {
+    fn is_undecoded(&self) -> bool {
+        let texts = match self {
+            Self::Text(text) => std::slice::from_ref(text),
+            Self::List(texts) => texts,
+        };
+        texts
+            .iter()
+            .any(|it| it.contains(char::REPLACEMENT_CHARACTER))
+    }
 }
 
 /// What is wrong in a line, and what to write there.
@@ -99,7 +112,7 @@ fn text_of(file: &[u8]) -> Result<String, String> {
     }
 }
 
-/// Reads a file in any encoding, in TOML, as a table or as a list.
+/// Reads a file in TOML, as a table or as a list.
 ///
 /// # Errors
 /// The mistakes, each with its line.
@@ -120,6 +133,9 @@ pub(super) fn read_all(file: &[u8]) -> Result<Read, String> {
     let mut entries = Vec::new();
     let mut mistakes = Vec::new();
     for row in rows.map_err(mistakes_text)? {
+        if let Some(field) = row.fields.iter().find(|it| it.value.is_undecoded()) {
+            return Err(Unusable::NotUtf8 { line: field.line }.to_string());
+        }
         match Entry::from_row(row) {
             Ok(entry) => entries.push(entry),
             Err(more) => mistakes.extend(more),

@@ -180,7 +180,16 @@ fn text_of(file: &Path) -> Result<String, String> {
             _ => format!("{name}: {error}"),
         }
     })?;
-    match decoded(&bytes) {
+    // Only the first word of a line can become a name.
+    let is_undecoded = |line: &str| {
+        let key = line.split([' ', '\t']).next().unwrap_or_default();
+        !key.starts_with('#') && key.contains(char::REPLACEMENT_CHARACTER)
+    };
+    let checked = decoded(&bytes).and_then(|text| match text.lines().position(is_undecoded) {
+        Some(at) => Err(Unusable::NotUtf8 { line: at + 1 }),
+        None => Ok(text),
+    });
+    match checked {
         Err(Unusable::Empty) => Ok(String::new()),
         Ok(text) if text.lines().any(|line| line.trim().contains('\r')) => Err(format!(
             "{}: lines end with CR alone, which is no line end for Postfix; convert the file with: tr '\\r' '\\n'",

@@ -60,7 +60,7 @@ pub(crate) struct Source {
     /// LDAP without TLS
     #[arg(long, requires = "private")]
     plain: bool,
-    /// Treat its answers as the complete list, even if they hint at more pages; other names are unlisted
+    /// Treat its answers as the complete list, even if they do not show that; other names are removed
     #[arg(long, requires = "url")]
     whole: bool,
     /// Fetch the list now
@@ -195,8 +195,8 @@ fn sentence(source: &wire::Source, now: Now) -> String {
     };
     let whole = if source.whole {
         " Its answers are declared whole."
-    } else if !source.token_url.is_empty() {
-        " Its answers are not declared whole (--whole)."
+    } else if source.is_partial {
+        " Its answers may be incomplete, so they only add names. If they have every address, set the source again with --whole."
     } else {
         ""
     };
@@ -212,6 +212,7 @@ pub(crate) fn as_json(source: &wire::Source) -> Value {
         "login": output::non_empty(&source.user),
         "token_url": output::non_empty(&source.token_url),
         "scope": output::non_empty(&source.scope),
+        "only_adds": source.is_partial,
         "every_seconds": source.every_ms / 1000,
         "pin": output::non_empty(&source.key),
         "has_authority": !source.authority.is_empty(),

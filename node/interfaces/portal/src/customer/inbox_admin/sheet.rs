@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_mail::Domain;
 use holdfast_message::content_disposition;
 use holdfast_operations::inbox_links::{Link, LinkLifetime};
+use holdfast_recipient_files::csv;
 use qrcode::QrCode;
 use qrcode::render::svg;
 
@@ -54,23 +55,10 @@ pub(super) fn page(
     })
 }
 
-/// CSV (RFC 4180), with a byte order mark for Excel. No field needs quoting: a mailbox has no quote or comma.
+/// CSV, with a byte order mark for Excel.
 pub(super) fn file(domain: &Domain, links: &[Link], lifetime: LinkLifetime) -> Response {
-    let line = |link: &Link| {
-        // A spreadsheet would run such a cell as a formula.
-        let blank = if link.address.starts_with(['=', '+', '-']) {
-            " "
-        } else {
-            ""
-        };
-        format!(
-            "{blank}{},{},{},{}\r\n",
-            link.address,
-            link.url,
-            link.code,
-            lifetime.until.rfc3339()
-        )
-    };
+    let until = lifetime.until.rfc3339().to_string();
+    let line = |link: &Link| csv::row(&[&link.address, &link.url, &link.code, &until]);
     let headers = [
         (header::CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
         (

@@ -124,7 +124,7 @@ fn about_source(record: &SourceRecord) -> Sentence {
     let whole = if record.source.whole {
         " Your provider has declared this source complete."
     } else if record.is_partial {
-        " Microsoft does not list dynamic distribution groups, so senders to other names are asked to try again."
+        " The source may not list every address, so a fetch only adds names, and senders to other names are asked to try again."
     } else {
         ""
     };

@@ -22,7 +22,7 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) fn new_code() -> String {
     let random = holdfast_system::random::<16>();
-    random.iter().map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(&random)
 }
 
 /// The code with which an order takes a name from another one. Only the owner of the zone can publish the code, so it

@@ -451,7 +451,7 @@ fn recipients(facts: &Facts<'_>) -> String {
         (false, _) => "Mail for any recipient is accepted.",
         (true, 0) => "Mail for any recipient is accepted, because the list of recipients is empty.",
         (true, _) if facts.is_list_partial => {
-            "Mail for a recipient who is not listed gets 451, because the list may lack groups. Its sender tries again."
+            "Mail for a recipient who is not listed gets 451, because the list may be incomplete. Its sender tries again."
         }
         (true, _) if facts.policy.defer_unlisted => {
             "Mail for a recipient who is not listed is deferred with 451. Its sender tries again, until the primary answers."

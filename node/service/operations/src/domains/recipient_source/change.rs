@@ -85,6 +85,8 @@ pub struct SourceView {
     pub fetched_at: Option<Timestamp>,
     /// Why the list is not up to date.
     pub error: Option<String>,
+    /// The last answer did not show that it is complete, so it has only added names.
+    pub is_partial: bool,
 }
 
 impl SourceView {
@@ -101,6 +103,7 @@ impl SourceView {
             has_secret: !source.secret.is_empty(),
             fetched_at: None,
             error: None,
+            is_partial: false,
         }
     }
 }

@@ -188,9 +188,8 @@ async fn store(
     fetched: Result<List, String>,
     is_confirmed: bool,
 ) -> Result<Changed, Error> {
-    // No operator or customer can close this gap, so it is no fault.
     let is_partial = cluster.level() >= level::PARTIAL_LISTS
-        && matches!(&fetched, Ok(list) if list.gap == Some(Gap::NotInGraph));
+        && matches!(&fetched, Ok(list) if list.gap.as_ref().is_some_and(Gap::is_normal));
     let outcome = match fetched {
         Ok(List { names, .. }) if is_partial => add(cluster, person, record, names).await,
         Ok(List {
