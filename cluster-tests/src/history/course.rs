@@ -241,7 +241,7 @@ impl History {
     }
 
     /// The recipients that may have ended before the upgrade was finalized, without a notice. An older feature level
-    /// lists no finished mail, and notifies only proven senders.
+    /// lists no finished mail, and notifies only authenticated senders.
     pub fn ended_by_older_rules<'a>(&self, courses: &Courses<'a>) -> HashSet<(AttemptId, &'a str)> {
         let finalized = self.finalized();
         let lifetimes = self.lifetimes();

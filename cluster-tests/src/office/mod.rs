@@ -52,7 +52,7 @@ const PLAN: &str = "basic";
 /// The feature level from which a cluster has tokens for billing systems.
 const TOKENS_LEVEL: u64 = 6;
 
-/// Beyond its bound, a domain sends 100 bounces an hour to unproven senders.
+/// Beyond its bound, a domain sends 100 bounces an hour to unauthenticated senders.
 const BOUNCE_TURN: Duration = Duration::from_secs(36);
 
 pub struct Office {

@@ -141,7 +141,7 @@ fn genuine_mail_arrives_with_a_result_that_the_primary_shares_and_forged_senders
             let forged = message(BOB, &format!("forged-{node}"), "Hello.");
             give(node, FORGER, BOB, JOE, &forged);
         }
-        // Its sender is proven, and there is no such user.
+        // Its sender is authenticated, and there is no such user.
         give(
             "n1",
             SENDERS_SERVER,
@@ -158,7 +158,7 @@ fn genuine_mail_arrives_with_a_result_that_the_primary_shares_and_forged_senders
         subjects.sort_unstable();
         assert_eq!(subjects, ["before", "list", "signed", "unsigned"]);
 
-        // Only the proven sender is told of a refusal. The forged mail is dropped, and stays listed.
+        // Only the authenticated sender is told of a refusal. The forged mail is dropped, and stays listed.
         let reported = notices.wait_for(1);
         assert_eq!(reported[0].to, [BOB]);
         assert!(

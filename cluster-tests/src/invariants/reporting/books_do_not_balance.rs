@@ -4,8 +4,8 @@
 //! - It fails only for a reason: the primary refused it, a person acted on a row that showed it, or its lifetime is
 //!   over. A shorter lifetime leaves queued mail a day.
 //! - It is on hold only if a person did that, or if a disk has lost data and the row says that it is damaged.
-//! - An honest sender is told, proven or not. The exception is spam from a sender who is not proven. A forged sender is
-//!   not told, unless a person decides so.
+//! - An honest sender is told, authenticated or not. The exception is spam from a sender who is not authenticated. A
+//!   forged sender is not told, unless a person decides so.
 //! - Failed mail keeps its content for its time, unless a disk was full, and arrives if a person restores it.
 //! - All views give the same numbers.
 

@@ -57,7 +57,7 @@ fn told(run: &Run) -> usize {
         .count()
 }
 
-/// The mail of many unproven senders expires at once.
+/// The mail of many unauthenticated senders expires at once.
 fn expire_beyond_the_bound() -> (Run, Office) {
     let run = Run::in_public(&node_binary(), 3);
     let mut office = Office::open(&run);

@@ -72,13 +72,13 @@ impl Envelope {
         }
     }
 
-    /// What is known about the sender. One that was not checked counts as proven.
+    /// What is known about the sender. One that was not checked counts as authenticated.
     pub fn proof(&self) -> Proof {
         let checked = self.authentication.as_ref();
         checked.map_or(Proof::Proven, |it| it.proof)
     }
 
-    /// The domain of the sender, if SPF or DKIM was checked and has proven it.
+    /// The domain of the sender, if SPF or DKIM was checked and has authenticated it.
     pub fn proven_domain(&self) -> Option<&Domain> {
         let checked = self.authentication.as_ref()?;
         match &self.reverse_path {
@@ -126,7 +126,7 @@ impl Envelope {
 pub enum Proof {
     /// SPF or DKIM confirms the domain, or the client is the domain's own server.
     Proven,
-    /// The checks neither prove nor disprove the sender.
+    /// The checks neither authenticate the sender nor show that it is forged.
     Unknown,
     /// The DNS gave no answer. The sender is checked again before a notification is written.
     DnsFailed,
@@ -137,7 +137,7 @@ pub enum Proof {
 /// What SPF, DKIM and DMARC say about the sender of a message, and what filters say about the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authentication {
-    /// A sender that was not checked counts as proven.
+    /// A sender that was not checked counts as authenticated.
     pub proof: Proof,
     /// The value of the `Authentication-Results` field (RFC 8601), on one line. Empty: the sender was not checked.
     pub results: String,
@@ -148,7 +148,7 @@ pub struct Authentication {
 }
 
 impl Authentication {
-    /// The result for a submitted message, whose sender is proven by the login alone.
+    /// The result for a submitted message, whose sender is authenticated by the login alone.
     pub fn by_login() -> Self {
         Self {
             proof: Proof::Proven,

@@ -7,7 +7,7 @@ use crate::{Header, Mailbox};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// The domain in From is proven. That says nothing about the name, or about the sender's honesty.
+    /// The domain in From is authenticated. That says nothing about the name, or about the sender's honesty.
     Good,
     Unknown,
     Warning,
@@ -134,7 +134,7 @@ impl Results<'_> {
         self.domains("dmarc=fail").next().is_some()
     }
 
-    /// Whether the author's domain is proven: by DMARC, or else by SPF or DKIM with relaxed alignment.
+    /// Whether the author's domain is authenticated: by DMARC, or else by SPF or DKIM with relaxed alignment.
     fn prove(&self, author: &Domain) -> bool {
         let author = author.as_str();
         let aligns = |it: &str| registered(it) == registered(author);

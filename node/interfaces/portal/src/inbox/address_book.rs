@@ -1,4 +1,4 @@
-//! The addresses that an inbox knows: colleagues, groups, and proven senders of its recent mail.
+//! The addresses that an inbox knows: colleagues, groups, and authenticated senders of its recent mail.
 //!
 //! The form's script fetches the book, and suggests from it. Without the script, names get their addresses when the
 //! form is sent. Only a colleague's whole name does so unseen, because a sender can choose any name.

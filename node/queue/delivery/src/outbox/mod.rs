@@ -23,7 +23,7 @@
 //!    lacks DSN. `node/queue/mail/src/dsn/mod.rs` decides whether a notification is allowed at all. The message is
 //!    kept until the notification is written. Its quota is free at once. `node/queue/ledger/src/mail/fate.rs` says who
 //!    gets no notification. A sender whose DNS failed is checked again first (`recheck.rs`). The notifications to an
-//!    unproven address are merged (`pending.rs`).
+//!    unauthenticated address are merged (`pending.rs`).
 //! 4. **Written.** One node at a time writes and sends. It has a cluster-wide lease, which exists only while there is
 //!    work (`LeaseBounceSender`). `Report` accepts the notification as a message and removes the row in one entry, if
 //!    the row still has the version that the notification was written from. So exactly one notification is accepted,

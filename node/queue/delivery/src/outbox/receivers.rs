@@ -1,5 +1,6 @@
-//! Tells the ledger how receivers answer bounces to proven senders. `ledger/src/mail/notification/receivers.rs` decides
-//! whether that is a problem. Replies and public suffixes are read here, because their lists differ between versions.
+//! Tells the ledger how receivers answer bounces to authenticated senders. `ledger/src/mail/notification/receivers.rs`
+//! decides whether that is a problem. Replies and public suffixes are read here, because their lists differ between
+//! versions.
 
 use std::net::IpAddr;
 use std::time::Duration;

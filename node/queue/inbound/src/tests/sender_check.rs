@@ -1,4 +1,4 @@
-//! Proven, unknown and forged senders.
+//! Authenticated, unknown and forged senders.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

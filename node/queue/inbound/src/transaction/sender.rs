@@ -109,7 +109,7 @@ impl Transaction<'_> {
                 let text = "the sender fails DMARC or SPF, and the first mail exchanger is up; please deliver there";
                 Err(self.reject("primary_is_up", Reply::new(451, 7, 1, text)))
             }
-            // The login proves the envelope's sender, who is told of failures whatever the From field has.
+            // The login authenticates the envelope's sender, who is told of failures whatever the From field has.
             None if self.account.is_some() => Ok(Some(Authentication {
                 proof: Proof::Proven,
                 ..checked.authentication

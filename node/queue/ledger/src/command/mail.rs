@@ -173,8 +173,9 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: None; repeat: Repeat::Safe;
     apply: |tx| report::withhold(tx, messages);
 
-    /// Record that a receiver has accepted a bounce to a proven sender, or has refused it from all nodes. `domain` is the
-    /// sender's registered domain. `client` is a hash of where the bounced mail came from, or 0 if that does not matter.
+    /// Record that a receiver has accepted a bounce to an authenticated sender, or has refused it from all nodes.
+    /// `domain` is the sender's registered domain. `client` is a hash of where the bounced mail came from, or 0 if that
+    /// does not matter.
     NoteBounceAnswer = "note_bounce_answer" {
         bounce: Seq,
         domain: String,

@@ -255,7 +255,7 @@ pub const PARTIAL_LISTS: u32 = 9;
 /// Wrong codes have counts of their own, and a new password unlocks an account.
 pub const CODE_COUNTS: u32 = 9;
 
-/// The ledger logs a primary's answers to proven senders, and the nodes decide what they mean
+/// The ledger logs a primary's answers to authenticated senders, and the nodes decide what they mean
 /// (`mail/probation/answer_log.rs`). Below this level, `mail/level9/` decides.
 pub const ANSWER_LOG: u32 = 10;
 

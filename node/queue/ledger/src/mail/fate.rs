@@ -145,7 +145,7 @@ pub enum Silence {
     /// NOTIFY of RFC 3461 does not ask for it.
     NotWanted,
     Forged,
-    /// The primary refused the message as spam, and its sender is not proven.
+    /// The primary refused the message as spam, and its sender is not authenticated.
     Spam,
     /// The notification was refused, or expired.
     Unreachable,
@@ -307,7 +307,7 @@ impl fmt::Display for Silence {
     }
 }
 
-/// Whether the sender gets no notifications. Below level 6, that is every sender who is not proven.
+/// Whether the sender gets no notifications. Below level 6, that is every sender who is not authenticated.
 pub(crate) fn is_forged(envelope: &Envelope, level: u32) -> bool {
     match envelope.proof() {
         Proof::Proven => false,

@@ -132,7 +132,7 @@ pub(crate) fn summary_from(summary: proto::Summary) -> Box<Summary> {
     })
 }
 
-/// The proof that level 5 can store for these results: whether the sender is proven, and what the results say.
+/// The proof that level 5 can store for these results: whether the sender is authenticated, and what the results say.
 pub(crate) fn implied_proof(is_proven: bool, results: &str) -> Proof {
     let has = |result: &str| {
         results

@@ -190,7 +190,7 @@ impl Demand {
 
 /// Whether a refusal says that the message is spam or malware. `reply` begins with its code.
 ///
-/// An unproven sender gets no bounce for such a refusal. So the result is false if the answer is ambiguous.
+/// An unauthenticated sender gets no bounce for such a refusal. So the result is false if the answer is ambiguous.
 pub fn is_spam(reply: &str) -> bool {
     let Some(text) = reply.get(3..).filter(|_| reply.starts_with('5')) else {
         return false;
@@ -207,7 +207,7 @@ pub fn is_spam(reply: &str) -> bool {
 }
 
 /// Whether a reply after the content is a filter's refusal: any `5.7.x`, unless it is about size or quota. `reply` begins
-/// with its code. An unproven sender gets no bounce for it.
+/// with its code. An unauthenticated sender gets no bounce for it.
 pub fn is_by_filter(reply: &str) -> bool {
     split(reply).is_some_and(|(code, text)| {
         let status = Status::leading(text.trim_start());

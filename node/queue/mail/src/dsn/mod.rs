@@ -122,8 +122,8 @@ pub fn has_address(reverse_path: &ReversePath) -> bool {
     matches!(reverse_path, ReversePath::Mailbox(sender) if sender.domain().is_some())
 }
 
-/// Whether the sender asked for the whole message, and it can be returned whole. A sender who is not proven gets only
-/// the header section: otherwise an attacker could have the cluster send any content to a stranger.
+/// Whether the sender asked for the whole message, and it can be returned whole. A sender who is not authenticated gets
+/// only the header section: otherwise an attacker could have the cluster send any content to a stranger.
 pub fn returns_whole(kind: Kind, original: &Envelope) -> bool {
     kind == Kind::Failed
         && original.ret == Some(Ret::Full)

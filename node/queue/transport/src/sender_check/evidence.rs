@@ -1,4 +1,4 @@
-//! Decides whether a sender is proven, unknown or forged. `evidence.txt` has the cases.
+//! Decides whether a sender is authenticated, unknown or forged. `evidence.txt` has the cases.
 //!
 //! SPF and signatures are read from the results that the envelope keeps. So a later check, which has only the envelope,
 //! weighs them as the first one did.

@@ -67,7 +67,7 @@ pub struct SenderVerdict {
 /// The From domain's DMARC policy is `reject`, and the message does not pass.
 pub enum Rejection {
     Forged(Domain),
-    /// A signature that this node could not verify may prove it.
+    /// A signature that this node could not verify may authenticate the sender.
     Unverified(Domain),
 }
 

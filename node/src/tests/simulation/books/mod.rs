@@ -1,8 +1,8 @@
 //! The simulation's bookkeeping: every accepted recipient of one customer must be accounted for, whatever fails.
 //!
-//! Proven, unknown and forged senders write to mailboxes that work, are full or do not exist, and some send spam. The
-//! domain has a quota. People shorten the queue lifetime by mistake, delete rows, and discard mail; content is evicted.
-//! Then the server is fixed, and an operator redelivers what was not delivered.
+//! Authenticated, unknown and forged senders write to mailboxes that work, are full or do not exist, and some send
+//! spam. The domain has a quota. People shorten the queue lifetime by mistake, delete rows, and discard mail; content
+//! is evicted. Then the server is fixed, and an operator redelivers what was not delivered.
 //!
 //! `senders.rs` and `people.rs` act, `rules.rs` judges, and this file is the servers outside and what they have seen.
 

@@ -1,4 +1,4 @@
-//! The customer's senders, at port 25 of one node. Their SPF records decide which of them are proven.
+//! The customer's senders, at port 25 of one node. Their SPF records decide which of them are authenticated.
 
 use std::time::Duration;
 

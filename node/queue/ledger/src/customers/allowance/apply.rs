@@ -129,7 +129,7 @@ fn forget_earlier_days(
     row::delete_while(kv, &prefix, &[], added + MORE, is_old).map(drop)
 }
 
-/// Counts a notification to an unproven sender. Returns whether it is within the hourly limit.
+/// Counts a notification to an unauthenticated sender. Returns whether it is within the hourly limit.
 pub(crate) fn count_bounce(
     kv: &mut dyn Kv,
     domain: &Domain,

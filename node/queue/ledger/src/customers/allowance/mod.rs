@@ -13,8 +13,8 @@ use holdfast_proto::ledger::AllowanceRow;
 
 use crate::{KvError, KvRead, Policy, query, row, tables};
 
-/// A domain's notifications to unproven senders that are sent at once, per hour. Further ones wait, and are sent at the
-/// same rate.
+/// A domain's notifications to unauthenticated senders that are sent at once, per hour. Further ones wait, and are sent
+/// at the same rate.
 pub const BOUNCES_PER_HOUR: u32 = 100;
 
 /// The daily limit for actions that cause notices: invitations, announced pauses and requests for another primary.
@@ -32,7 +32,7 @@ pub enum Bound {
     SentMail,
     /// Finished mail that cannot be evicted is as large as the quota.
     FinishedMail,
-    /// Notifications to unproven senders wait for so long.
+    /// Notifications to unauthenticated senders wait for so long.
     Bounces(Duration),
     Notices,
 }

@@ -4,7 +4,8 @@
 //! Both refuse many messages in a row. But only the first one refuses *familiar* mail:
 //!
 //! - it does not know a mailbox that it has accepted mail for, or
-//! - it refuses the content of a sender that it has accepted mail from. A proven sender counts with its whole domain.
+//! - it refuses the content of a sender that it has accepted mail from. An authenticated sender counts with its whole
+//!   domain.
 //!
 //! One closed mailbox, or one sender who has begun to send spam, does not count as refusing everything.
 //!
@@ -237,7 +238,7 @@ mod tests {
     const UNKNOWN: &str = "550 5.1.1 no such user";
     const POLICY: &str = "554 5.7.1 rejected";
 
-    /// `FROM TO`. A sender with `!` is proven.
+    /// `FROM TO`. A sender with `!` is authenticated.
     fn mail(text: &str) -> (ReversePath, Proof, Address) {
         let (from, to) = text.split_once(' ').unwrap();
         let address = |text: &str| Address::parse(text, false).unwrap();
@@ -268,7 +269,7 @@ mod tests {
                 true,
             ),
             (&usual[..1], ["a@x.test ann", "a@x.test ann"], UNKNOWN, true),
-            // Unknown names, and spam of strangers, proven or not.
+            // Unknown names, and spam of strangers, authenticated or not.
             (&usual, ["a@x.test eve", "b@x.test joe"], UNKNOWN, false),
             (&usual, ["s@x.test ann", "!t@spam.test bob"], POLICY, false),
             (

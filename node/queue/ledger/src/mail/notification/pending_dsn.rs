@@ -4,7 +4,7 @@
 //! notification counts only if it was written from the latest version. So each failed recipient is reported exactly
 //! once, by any node.
 //!
-//! Two limits reduce backscatter to unproven senders, and neither drops a notification. One address gets
+//! Two limits reduce backscatter to unauthenticated senders, and neither drops a notification. One address gets
 //! [`NOTIFICATIONS_PER_HOUR`] at once; further ones are merged at the end of the hour. A domain also has a limit for
 //! all addresses together, because its customer could send spam in the primary's replies. Notifications over that limit
 //! quote only the reply codes, and are sent slowly (`report.rs`).
@@ -124,7 +124,7 @@ pub(crate) fn add_delayed(
     Ok(())
 }
 
-/// If the domain has sender checks turned off, unauthenticated senders from the internet count as unproven.
+/// If the domain has sender checks turned off, senders from the internet without a login count as unauthenticated.
 pub(crate) fn is_unproven(envelope: &Envelope) -> bool {
     let is_checked = (envelope.authentication.as_ref()).is_some_and(|it| !it.results.is_empty());
     let is_stranger = envelope.account.is_none() && envelope.client.parse().is_ok_and(is_public);

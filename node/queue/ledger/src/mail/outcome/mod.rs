@@ -18,7 +18,7 @@ pub struct AttemptResult {
     pub verdict: AttemptStatus,
     /// The primary's answer; cut at [`crate::REPLY_TEXT_BYTES_MAX`].
     pub reply: String,
-    /// The reply is a filter's `5.7.x` after the content. A sender that is not proven gets no bounce for it.
+    /// The reply is a filter's `5.7.x` after the content. A sender that is not authenticated gets no bounce for it.
     pub is_by_filter: bool,
     /// The primary knew the original client, so its reply may be about that client and not about the node.
     pub is_client_named: bool,
@@ -46,7 +46,7 @@ pub enum AttemptStatus {
     RefusedRecipient,
     /// Any other 5xx. The message is kept until the refusal counts (`mail/probation/`).
     Refused,
-    /// Refused because of the message's content or reputation. A sender who is not proven gets no bounce.
+    /// Refused because of the message's content or reputation. A sender who is not authenticated gets no bounce.
     RefusedAsSpam,
 }
 

@@ -1,4 +1,4 @@
-//! The log of a primary's latest answers to proven senders.
+//! The log of a primary's latest answers to authenticated senders.
 //!
 //! The ledger only keeps these facts. The nodes decide whether they show a server that refuses real mail
 //! (`transport/src/primary/real_mail/`), and then propose `KeepRefusedMail`. So that rule can change without a new

@@ -17,7 +17,7 @@ use crate::{
     AttemptResult, AttemptStatus, Cause, Kv, KvError, PrimaryHealth, Probation, Tx, query,
 };
 
-/// A proven sender is told that a recipient is refused, if that has lasted so long and the mail is still kept.
+/// An authenticated sender is told that a recipient is refused, if that has lasted so long and the mail is still kept.
 const NOTICE_AFTER: Duration = Duration::from_secs(3600);
 
 /// What a feature level remembers of a primary's answers, and which refusals it therefore distrusts.

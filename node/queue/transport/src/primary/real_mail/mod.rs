@@ -65,7 +65,7 @@ pub struct WaitingMessage {
     pub row: QueueEntry,
     pub envelope: Envelope,
     pub holdup: Holdup,
-    /// It is part of a backlog or mail of a first MX, and its sender is proven.
+    /// It is part of a backlog or mail of a first MX, and its sender is authenticated.
     pub is_real: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Whether a primary is refusing real mail: it has refused most of the proven mail of a backlog, or of a first MX's
-//! recent traffic, and there was enough to tell.
+//! Whether a primary is refusing real mail: it has refused most of the authenticated mail of a backlog, or of a first
+//! MX's recent traffic, and there was enough to tell.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +32,7 @@ const KEPT_AHEAD: Duration = Duration::from_secs(3600);
 /// The evidence that a primary is refusing real mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedShare {
-    /// Numbers of proven sender domains. For a long backlog they are a sample.
+    /// Numbers of authenticated sender domains. For a long backlog they are a sample.
     pub refused: usize,
     pub accepted: usize,
     /// When the first of the refused messages came.

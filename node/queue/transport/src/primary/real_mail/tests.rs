@@ -18,7 +18,7 @@ struct Customer {
 impl Customer {
     /// Plays steps: `first-mx`, `down`, `away` without a recorded outage, `up`, `replaced`, `+MINUTES`, `retry REPLY`
     /// for the refused mail, or `NUMBER REPLY [SENDERS]` for new mail.
-    /// Without `SENDERS`, each message comes from another proven domain.
+    /// Without `SENDERS`, each message comes from another authenticated domain.
     fn after(steps: &str) -> Self {
         let mut ledger = TestState::at_level(level::NEWEST);
         ledger.add(NAME);

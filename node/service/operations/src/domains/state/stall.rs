@@ -2,7 +2,7 @@
 //!
 //! A backup MX gets little but spam while the primary is up, and many servers defer some spam for ever. So a queue that
 //! does not move proves nothing. The evidence for a stall is mail that could not be tried, a reply about the server
-//! itself, or deferred mail of several proven sender domains.
+//! itself, or deferred mail of several authenticated sender domains.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -451,7 +451,7 @@ fn the_cost_of_a_state_does_not_grow_with_the_queue() {
     assert_eq!(rows_read(4_000), rows_read(2_000));
 }
 
-/// A new message comes, and the primary gives this answer to it. A sender with `!` is proven.
+/// A new message comes, and the primary gives this answer to it. A sender with `!` is authenticated.
 pub(crate) fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) {
     ledger.pass(Duration::from_secs(1));
     let message = MessageId::new(ledger.now, 1);

@@ -59,7 +59,7 @@ impl Letter {
         }
     }
 
-    /// Three of eight have a proven sender.
+    /// Three of eight have an authenticated sender.
     pub(super) fn spam(dice: &mut Dice) -> Self {
         let mailbox = (dice.below(2) == 0).then(|| dice.below(MAILBOXES));
         let (kind, proof) = match dice.below(8) {

@@ -5,11 +5,11 @@
 //!   reported within the hour.
 //! - **Real mail arrives**: within half an hour if a node could deliver it, and in any case in the end. A first MX may
 //!   bounce a little before it can tell that its server is broken.
-//! - **A sender who mistyped is told** within 90 minutes. No other sender gets a delay notice, unless it is proven and
-//!   its recipient is refused.
+//! - **A sender who mistyped is told** within 90 minutes. No other sender gets a delay notice, unless it is
+//!   authenticated and its recipient is refused.
 //! - **Spam costs little**: ten offers and 48 hours at most, unless the server's refusals cannot be trusted.
-//! - **No backscatter**: a sender that is not proven gets no bounce for the filter's refusal.
-//! - **No digest of spam**: a digest needs undelivered mail of a proven sender.
+//! - **No backscatter**: a sender that is not authenticated gets no bounce for the filter's refusal.
+//! - **No digest of spam**: a digest needs undelivered mail of an authenticated sender.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,7 +28,7 @@ use crate::notices::event_type;
 /// The notices of an outage's end come within this time.
 const NOTICES_AFTER_HOURS: u32 = 2;
 
-/// From so many proven senders on, a backlog of refused spam looks like one that a broken server refuses.
+/// From so many authenticated senders on, a backlog of refused spam looks like one that a broken server refuses.
 const PROVEN_SPAM_LOOKS_REAL: usize = 5;
 
 struct Tracked {
@@ -59,12 +59,12 @@ pub(super) struct Rules {
     is_first_mx: bool,
     open: BTreeMap<MessageId, Tracked>,
     episode: Option<Episode>,
-    /// Until then a refused backlog of proven spam may keep the domain yellow.
+    /// Until then a refused backlog of authenticated spam may keep the domain yellow.
     spam_looks_real_until: Timestamp,
     restarted_at: Timestamp,
     /// Proven messages of an earlier backlog that have expired while the server deferred everything.
     expired_in_stalls: BTreeSet<MessageId>,
-    /// Mail of a proven sender has ended undelivered since the last digest.
+    /// Mail of an authenticated sender has ended undelivered since the last digest.
     is_digest_due: bool,
     /// The first breach of each rule.
     broken: BTreeMap<&'static str, String>,
@@ -269,7 +269,8 @@ impl Rules {
             .collect()
     }
 
-    /// Proven spam of an earlier backlog counts as real mail. So it raises alarms if its last day falls into a stall.
+    /// Authenticated spam of an earlier backlog counts as real mail. So it raises alarms if its last day falls into a
+    /// stall.
     fn proven_in_stall(&self, ledger: &TestState, age_min: Duration) -> Vec<MessageId> {
         let is_stall = self
             .episode
