@@ -1,5 +1,30 @@
 //! Whether a primary is refusing real mail: it has refused most of the authenticated mail of a backlog, or of a first
-//! MX's recent traffic, and there was enough to tell.
+//! MX's recent traffic, and the sample is large enough.
+//!
+//! The rule counts the domains of authenticated senders in the ledger's log of answers. *Traffic* is the mail of a
+//! first MX, or mail outside a backlog that has waited long for its first reply. These samples are tried in order, and
+//! the first that meets the rule is the result:
+//!
+//! | sample | its mail | refused domains, at least |
+//! |---|---|--:|
+//! | `Backlog`, change | came before the last end of a pause, or the last change of the primary | 5 |
+//! | `Backlog`, outage | came during one outage of `--notify-after` or longer, or in the hour before it | 5 |
+//! | `Alarm` | traffic that has come since the mail of the last alarm began | 5 |
+//! | `Traffic`, recent | traffic that got its first reply in the last day | 5 |
+//! | `Traffic`, sudden | the same in the last two hours, and after the last accepted message | 10 |
+//!
+//! The sudden sample exists only if the log has no accepted message in the last 30 minutes. Replies from before a
+//! change of the primary or the end of a pause count only in the backlog of an outage.
+//!
+//! | case | result |
+//! |---|---|
+//! | no domain of the sample was accepted | refusals of recipients and of content count |
+//! | some domain was accepted | only refusals of recipients count, because the filter evidently works |
+//! | the same, but the sample has the last alarm, and over 3 times as many were refused | both kinds still count |
+//! | the domains that count are below the minimum, or no more than the accepted ones | no alarm |
+//! | no refused message of the sample is still kept | no alarm |
+//! | a backlog ended less than 30 minutes ago, and some of it may yet be accepted | no new alarm yet |
+//! | otherwise | an alarm, and `KeepRefusedMail` has the ledger retry the mail until it expires |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,23 +35,26 @@ use holdfast_mail::{Timestamp, mutant};
 
 use super::{Backlog, ROWS_MAX, RealMail};
 
-/// So many refused sender domains are enough to tell.
+/// The minimum number of refused sender domains that raises an alarm.
 pub(super) const SENDERS_MIN: usize = 5;
 
-/// The recent traffic of a first MX. A night has only spam, so a shorter time would raise false alarms.
+/// The period of the recent sample. A night has only spam, so a shorter time would raise false alarms.
 const RECENT: Duration = Duration::from_secs(24 * 3600);
 
-/// A working server that breaks must be noticed sooner: by so many refusals in a row within this time.
+/// A working server that breaks must be noticed in less than a day. So it also raises an alarm if it refuses this many
+/// sender domains in a row within `SUDDEN`.
 const SUDDEN_SENDERS_MIN: usize = 10;
 const SUDDEN: Duration = Duration::from_secs(2 * 3600);
 
-/// An alarm about refused content lasts while the refused sender domains are so many times the accepted ones.
+/// An alarm about refused content lasts while the refused sender domains outnumber the accepted ones by more than this
+/// factor.
 const ALARM_LASTS_FACTOR: usize = 3;
 
 /// How long after the server's return the rest of a backlog is awaited. It may be greylisted.
 const BACKLOG_AWAITED: Duration = Duration::from_secs(30 * 60);
 
-/// While new mail is refused, the ledger is asked to keep the mail of so long ahead.
+/// While the primary refuses new mail, `KeepRefusedMail` also covers the mail that will arrive within this time. The
+/// command is repeated when half of that time is over.
 const KEPT_AHEAD: Duration = Duration::from_secs(3600);
 
 /// The evidence that a primary is refusing real mail.
@@ -107,7 +135,7 @@ impl RealMail<'_> {
         self.backlogs().rev().map(Sample::Backlog).chain(traffic)
     }
 
-    /// The share, if the server has refused most of the sample and that is enough to tell.
+    /// Returns the evidence if the server has refused most of the sample, and at least the minimum of sender domains.
     fn count(&self, sample: Sample) -> Option<RefusedShare> {
         let entries = self
             .log
@@ -157,13 +185,14 @@ impl RealMail<'_> {
     }
 
     fn keep_command(&self, sample: Sample, since: Timestamp) -> Option<Command> {
-        // A passed session whose refusal is not handed on queues new mail too.
+        // With `--while-up pass`, new mail is queued too, if the node does not pass the refusal on to the sender.
         let gets_new_mail = self.policy.first_mx || self.policy.while_up == WhileUp::Pass;
         let (needed_until, until) = match sample {
             Sample::Backlog(backlog) if !gets_new_mail => (backlog.end(), backlog.end()),
             _ => (self.now.plus(KEPT_AHEAD / 2), self.now.plus(KEPT_AHEAD)),
         };
-        // The end of a running outage moves on. Its mail cannot end before the server is back.
+        // During an outage, the end of its backlog is always now. That mail cannot bounce for a refusal before the
+        // server is back, so it needs no command yet.
         let is_needed = self.log.kept().1 < needed_until && needed_until != self.now;
         is_needed.then(|| Command::KeepRefusedMail {
             domain: self.domain.clone(),
@@ -174,7 +203,7 @@ impl RealMail<'_> {
 
     fn has_entry(&self, sample: Sample, entry: &SenderAnswer) -> bool {
         let received_at = Timestamp(entry.received_ms);
-        // The answers of a former server say nothing.
+        // The replies of a former primary say nothing about the present one.
         let is_current = Timestamp(entry.answered_ms) >= self.log.changed_at();
         (is_current || matches!(sample, Sample::Backlog(Backlog::Outage { .. })))
             && self.has(sample, received_at, Timestamp(entry.first_answered_ms))
