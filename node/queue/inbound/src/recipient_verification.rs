@@ -4,9 +4,9 @@
 //! A *callout* is an SMTP session without content. Its sender is the postmaster of this node: some mailboxes refuse the
 //! null sender, and an answer about the client's sender would not apply to others. It takes ten seconds at most.
 //!
-//! Senders choose the names, and each callout costs the primary a connection. So there is one callout for a spelling of a
-//! name at a time, and a few for a domain. A primary that does not answer gets no callout for a moment. The cluster
-//! remembers ten thousand names of a domain, and prefers those with a yes.
+//! Senders choose the names, and each callout costs the primary a connection. So there is one callout for a spelling of
+//! a name at a time, and a few for a domain. A primary that does not answer gets no callout for a moment. The cluster
+//! remembers ten thousand names of a domain, and prefers those that the primary has accepted.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -55,7 +55,8 @@ const CALLOUTS_PER_CLIENT_MAX: usize = 2;
 /// How long a recipient waits for its turn while too many callouts are open. By then those have ended.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(12);
 
-/// Callouts without a yes for one client within [`CLIENT_PERIOD`], for all domains. An honest sender has fewer.
+/// The limit on callouts without a positive answer for one client within [`CLIENT_PERIOD`], for all domains. An honest
+/// sender has fewer.
 const CLIENT_CALLOUTS_MAX: u32 = 120;
 const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 

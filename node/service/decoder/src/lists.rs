@@ -11,7 +11,8 @@ use crate::JobResult;
 use crate::pool::{LISTS, Pool};
 use crate::work::Work;
 
-/// Implements [`Work`] for a type that has a field `domain` and a method `read`.
+/// Makes a type a decoder job that parses a list: implements [`Work`] for it. The type needs a field `domain` and a
+/// method `read`. The arguments are the type, the name of the job, and what `read` returns on success.
 macro_rules! reads {
     ($job:ident, $name:literal, $found:ty) => {
         impl Work for $job {

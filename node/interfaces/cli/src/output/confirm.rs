@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal, Write};
 
 use crate::failure::{Exit, Failure};
 
-/// What is at stake if the command is a slip.
+/// Whether a command can lose mail if it is run by mistake.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stake {
     Mail,

@@ -1,4 +1,4 @@
-//! The self-test: a node proves that it can accept mail, by taking the way of a message.
+//! The self-test: a node proves that it can accept mail, by following the same path as a message.
 //!
 //! It makes an id, writes a small body to its own disk, to the leader's and to a quorum's, commits `Cancel` for that
 //! id, applies the entry, and flushes its log. One timer runs over all steps, so the test needs no list of causes. A real

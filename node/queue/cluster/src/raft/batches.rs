@@ -122,11 +122,11 @@ fn commands_of(batch: &[Waiting]) -> Vec<Bytes> {
     commands.cloned().collect()
 }
 
-/// The result of one attempt.
+/// The result of one attempt to propose a batch.
 enum Try {
     /// The replies, and the index of the entry. A leader up to feature level 6 sends 0 as the index.
     Done(Vec<Reply>, u64),
-    /// Nothing entered a log.
+    /// The batch was not proposed: it has entered no log, so it is safe to propose it again. The text says why.
     Not(String),
     /// The batch may have entered a log.
     Unknown(String),

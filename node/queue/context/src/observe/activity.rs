@@ -194,7 +194,8 @@ impl Activity {
         cluster.extend_status(move |view, asked, status| self.fill_status(view, asked, status));
     }
 
-    /// The earliest attempts. A failure no longer counts once any node has delivered mail of its domain.
+    /// Returns the domains' next delivery attempts, the earliest first. A failure no longer counts once any node has
+    /// delivered mail of its domain.
     fn next_tries(&self, last_delivery: impl Fn(&Domain) -> Option<Timestamp>) -> Vec<wire::Try> {
         let mut tries = Vec::from_iter(self.tries.lock().clone());
         tries.sort_by_key(|(_, tried)| tried.next);

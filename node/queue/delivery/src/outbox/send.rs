@@ -1,4 +1,5 @@
-//! Sends notifications to one domain, over one connection.
+//! Sends notifications (DSNs: bounces and delay warnings) to one domain, over one connection. `Report` in a name and
+//! `QueuedDsn` both mean such a notification.
 //!
 //! The outcome of each is recorded before the next is sent. So only one of them may arrive twice if this node fails.
 
@@ -32,13 +33,14 @@ use crate::lease::Lease;
 
 const PAGE: usize = 256;
 
-/// Domains that are served at a time. The limit is high, because a silent server occupies a task for minutes.
+/// The number of domains that get notifications at the same time. The limit is high, because a silent server occupies a
+/// task for minutes.
 const DOMAINS_MAX: usize = 64;
 
-/// Notifications sent over one connection.
+/// The maximum number of notifications that are sent over one connection.
 const PER_CONNECTION_MAX: usize = 20;
 
-/// Due notifications that one search looks at.
+/// The maximum number of due notifications that one search reads.
 const SEARCHED_MAX: usize = 4 * PAGE;
 
 /// Notifications that are to be sent now, and where the next search resumes.
@@ -61,7 +63,8 @@ pub(super) fn due(
     while busy.len() + found.len() < DOMAINS_MAX && searched < SEARCHED_MAX {
         let page = query::reports(view, next, PAGE)?;
         next = page.get(PAGE - 1).map(|report| report.seq);
-        // Rows that are not due count a sixteenth: they are cheap, but one domain may have very many.
+        // A row that is not due counts as a sixteenth towards the limit of the search. Such rows are cheap to skip, but
+        // one domain may have very many.
         searched += page.len() / 16;
         for report in page.into_iter().filter(|report| report.next_at <= now) {
             searched += 1;
@@ -176,7 +179,7 @@ pub(super) async fn send(
         let attempted = context.by_any_node(lease, item, here).await;
         let answer = Answer::from_attempt(context, report.report.seq, domain, &attempted);
         let Attempted { sent, may_end, .. } = attempted;
-        // The next pass opens another connection for the others.
+        // The session has ended. The next pass opens a new connection for the remaining notifications.
         let Some(fate) = sent.fate() else { return };
         let is_about_all = sent.outcome == Ended::Unreached;
         let concerned = &reports[done..if is_about_all {
@@ -383,7 +386,8 @@ async fn offer(
         recipients: vec![0],
         only_ask: false,
     };
-    // Nothing here remembers that a session ended without a reply to this mail.
+    // The outbox does not remember whether an earlier session ended without a reply to this message. So it never sends
+    // the content together with the commands, which could cause a duplicate at each attempt.
     connection.avoid_one_flight();
     let outcome = if content.is_some() {
         connection

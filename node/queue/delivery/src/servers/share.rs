@@ -5,8 +5,9 @@
 //! more domains than connections, they take turns.
 //!
 //! A session that hangs while others deliver quickly does not count for the ceiling, so that it delays no other mail.
-//! Such sessions have a limit of their own, and a part of it is kept for domains without any connection. If all sessions
-//! are slow, more of them would only overload the server. After a long silence, one more finds out which is the case.
+//! Such sessions have a limit of their own, and a part of it is kept for domains without any connection. If all
+//! sessions are slow, more of them would only overload the server. If all have been silent for long, one more session
+//! is allowed, to test whether the server still works.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -72,7 +73,7 @@ struct ConnectionUse {
     domain: Domain,
     since: Instant,
     progressed_at: Instant,
-    /// Why the present wait for the server does not count, once it is slow.
+    /// Why this session does not count towards the connection limit, if the server is slow to reply to it.
     excuse: Option<HangExcuse>,
     is_open: bool,
     is_leaving: bool,
@@ -162,7 +163,8 @@ impl<W: Clone> Share<W> {
         }
     }
 
-    /// Excuses one session if all have been silent. The more they are, the longer a busy server takes to answer each.
+    /// Exempts one session from the connection limit if all have been silent. The required silence grows with the
+    /// number of sessions, because a busy server then takes longer to answer each.
     fn allow_trial(&mut self, now: Instant) {
         let sessions = u32::try_from(self.counted(now).count()).unwrap_or(u32::MAX);
         let is_silent = |it: &ConnectionUse| now >= it.progressed_at + SLOW * sessions;

@@ -1,8 +1,8 @@
 //! What the primary's replies to a callout mean, and which of them the cluster records.
 //!
 //! Senders choose how a name is written. An answer in the cluster's state counts for all spellings of a name, and
-//! U+212A KELVIN SIGN is a spelling of `k`. But the no to `\u{212A}arl` is not about `karl`. So a no is recorded only if
-//! the name has the spelling that the state has.
+//! U+212A KELVIN SIGN is a spelling of `k`. But a refusal of `\u{212A}arl` is not about `karl`. So a refusal is
+//! recorded only if the name has the spelling that the state has.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use holdfast_smtp::client::{RcptStatus, RecipientResult};
 /// How long a primary has to get its mailboxes after an outage, a pause or a change of the primary.
 const RESTORE_TIME: Duration = Duration::from_secs(24 * 3600);
 
-/// The cached answers that are searched for a yes.
+/// How many cached answers are searched for a recipient that the primary has accepted.
 const SEARCHED_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl CalloutCase<'_> {
                 let was_known = self.cached(self.local)? == Some(true);
                 let result =
                     self.judge_refusal(&policy, reply, was_known || takes_anyone == Some(true))?;
-                // Without `--recipients verify`, a no is needed only to end a yes.
+                // Without `--recipients verify`, a refusal is cached only to replace an earlier positive answer.
                 if result == CalloutResult::Unknown
                     && (policy.verify || was_known)
                     && is_lower_case(self.local)
@@ -188,7 +188,7 @@ mod tests {
         for name in ["karl", "j\u{fc}rgen", "\"a b\"", "joe+x"] {
             assert!(is_lower_case(name), "{name}");
         }
-        // The last are KELVIN SIGN and a letter that grows.
+        // The last two have the KELVIN SIGN, and a letter whose lower case is longer.
         for name in ["Karl", "J\u{dc}RGEN", "\u{212a}arl", "\u{130}"] {
             assert!(!is_lower_case(name), "{name}");
         }

@@ -21,7 +21,8 @@ use holdfast_transport::primary::{better_host, health};
 
 use callout::CalloutResult;
 
-/// For a recipient who is in doubt, the primary's yes counts only this long. Its mailbox may have been deleted.
+/// For a recipient who is in doubt, a cached positive answer is valid only this long, because the mailbox may have been
+/// deleted.
 const RECENT_YES: Duration = Duration::from_secs(5 * 60);
 
 /// A recipient that a sender has named.
@@ -177,7 +178,8 @@ async fn verify(
     let status = around.read(|view| query::recipient_status(view, to.domain, to.local, to.now))?;
     let result = match status {
         RecipientStatus::Taken => return Ok(None),
-        // Without `--unlisted reject`, the primary has to say it again. It may be down, or have the mailbox by now.
+        // Without `--unlisted reject`, a cached refusal rejects no mail. The primary may be down, or have the mailbox
+        // by now.
         RecipientStatus::Refused if !policy.defer_unlisted => CalloutResult::Unknown,
         _ => around.ask_primary().await,
     };
@@ -236,7 +238,7 @@ async fn check_unlisted(
         CalloutResult::Known { refuses_invented } => without_answer.filter(|_| !refuses_invented),
         CalloutResult::Unknown => Some(RecipientRejection::NoSuchUser),
         CalloutResult::Doubted => Some(RecipientRejection::DoubtedRefusal),
-        // A client that invents more names than the primary may be asked about must not get them in.
+        // A client that invents more names than the primary may be asked about must not have them accepted unverified.
         CalloutResult::Limited if refuses_invented && of_name.is_none_or(|it| !it.takes) => {
             Some(RecipientRejection::Unverified)
         }

@@ -1,4 +1,5 @@
-//! RCPT: gives `../admission/` what it needs from this node and this session, and words its rejections.
+//! RCPT: gives `../admission/` what it needs from this node and this session, and writes the replies for its
+//! rejections.
 
 use std::time::Duration;
 

@@ -140,8 +140,8 @@ impl Session {
             self.phase = Phase::Closed(Closed::Quit);
             return;
         }
-        // After one flight: a primary that closes without an answer to MAIL has hardly read the content. A silent one
-        // may still be working on it.
+        // If commands and content were sent in one flight, a primary that closes without an answer to MAIL has probably
+        // not read the content. A silent one may still be working on it.
         if let Some(transaction) = &mut self.transaction
             && why == Loss::Disconnected
             && self.awaited.contains(&Awaited::Mail)

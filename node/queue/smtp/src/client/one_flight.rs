@@ -17,8 +17,8 @@ const ACCEPTED_IN_A_ROW: u32 = 3;
 const BYTES_MAX: u64 = 256 << 10;
 
 impl Session {
-    /// Sends the next message in two steps. A message that one flight has left without a reply must not get another
-    /// one: if the primary does accept it, each flight would make a copy.
+    /// Sends the next message in two steps. A message that got no reply when it was sent in one flight must not be sent
+    /// that way again: if the primary does accept it, each attempt would cause a duplicate.
     pub fn avoid_one_flight(&mut self) {
         self.chunks_accepted = 0;
     }

@@ -35,7 +35,7 @@ const PROBE_GAP: Duration = Duration::from_secs(1);
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(10);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(25);
 
-/// After a failure in this time, senders do not wait for the timeouts of another probe.
+/// If a probe has failed within this time, senders do not wait for the timeouts of the next one.
 const FAILURE_REMEMBERED: Duration = Duration::from_secs(60);
 
 /// A client with more transactions in a minute gets a result of up to [`FLOOD_RESULT_AGE_MAX`] at once. Otherwise a
@@ -44,7 +44,8 @@ const FLOOD_PERIOD: Duration = Duration::from_secs(60);
 const FLOOD_AFTER: u32 = 20;
 const FLOOD_RESULT_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// How long the DNS may take. A zone without a better host is not read again for many times as long as it took.
+/// The timeout for the DNS look-up. If it finds no better host, the next one is delayed by its duration times
+/// `LOOK_UP_DELAY_FACTOR`.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(3);
 const LOOK_UP_DELAY_FACTOR: u32 = 10;
 
@@ -73,14 +74,14 @@ pub struct BetterHosts {
     resolver: Resolver,
     /// Until when each domain counts as having no better host that answers.
     without: Mutex<HashMap<Domain, Instant>>,
-    /// By the sorted addresses of the better hosts.
+    /// The probed servers. The key is the sorted addresses of the better hosts.
     servers: Mutex<HashMap<Vec<IpAddr>, Arc<ProbedServer>>>,
     clients: Mutex<RateLimit<Network>>,
 }
 
 #[derive(Default)]
 struct ProbedServer {
-    /// Locked during a probe.
+    /// This lock is held during a probe, so that a server gets one at a time.
     turn: tokio::sync::Mutex<()>,
     last: Mutex<Option<ProbeResult>>,
 }

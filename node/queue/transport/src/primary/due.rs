@@ -19,7 +19,8 @@ use holdfast_context::rank::rank;
 /// Each node waits this much longer than the one before it in rank. That is enough for a check by all nodes.
 const RANK_DELAY: Duration = Duration::from_secs(60);
 
-/// How long a server's change is news for its other domains. A node of any rank checks them within that time.
+/// When one domain finds that a server has gone down or come back, its other domains are due for a check for this long.
+/// A node of any rank checks them within that time.
 const NEWS_FOR: Duration = Duration::from_secs(5 * 60);
 
 /// One session with a server, for all its domains that are due.

@@ -51,8 +51,8 @@ pub struct Purpose<'a> {
     pub avoid_tls: bool,
     /// The addresses that have deferred the message in this attempt.
     pub tried: &'a [SocketAddr],
-    /// Whether the domain's zone has a say in a session with a named primary. It has none in a check of the server,
-    /// whose result also counts for the server's other domains.
+    /// Whether the domain's DNS records apply to a session with a named primary. They do not apply to a check of the
+    /// server, whose result also counts for the server's other domains.
     pub reads_zone: bool,
 }
 

@@ -18,7 +18,7 @@ pub(super) struct Body<Message = StreamedMessage> {
     pub(super) form: Canonicalization,
     /// The header, and the hashes.
     pub(super) message: Message,
-    /// Bytes of the canonical body.
+    /// The length of the canonical body, in bytes.
     pub(super) len: u64,
 }
 

@@ -51,7 +51,8 @@ impl RouteChange {
             (Some(tls), _) => tls,
             // A pinned key identifies the server, whoever has signed its certificate.
             (None, Some(Some(_))) if has_pin && old.tls != RouteTls::Verified => RouteTls::Required,
-            // Only the server that it was chosen for inherits `required`.
+            // A new login keeps `required` only at the server for which that was chosen. Otherwise it implies
+            // `verified`.
             (None, Some(Some(_))) if old.tls.is_optional() || has_new_host => RouteTls::Verified,
             (None, _) => old.tls,
         };

@@ -22,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub enum Requested {
     /// The people whose address is new.
     New,
-    /// All who have not confirmed.
+    /// All users who have not confirmed their address.
     All,
     Only(String),
 }

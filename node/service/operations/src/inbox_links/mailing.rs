@@ -51,7 +51,8 @@ pub enum Whom {
     NotInUse,
     /// The people who have not confirmed their private address. The administrator has seen this version of the people.
     Unconfirmed { version: u64 },
-    /// The person with this mailbox, even if a link has bounced or is in use, or `query::link_reservation` has a doubt.
+    /// The person with this mailbox, even if a link has bounced or is in use, or `query::link_reservation` advises
+    /// against it.
     Only(String),
 }
 
@@ -190,7 +191,8 @@ fn mailboxes(
     for inbox in query::each_inbox(view, domain) {
         let inbox = inbox?;
         let state = match query::link_state(view, domain, &inbox, now)? {
-            // One link against a reservation does not allow the next.
+            // An administrator may have insisted on a link for an unlisted user or an unconfirmed address. That does
+            // not allow further links.
             LinkState::Mailed if *whom == Whom::NotInUse => {
                 query::link_reservation(view, domain, &inbox)?.unwrap_or(LinkState::Mailed)
             }

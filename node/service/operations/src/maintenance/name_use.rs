@@ -30,7 +30,7 @@ pub struct NameUse {
     /// Another node that accepts mail has the same name. Nothing is counted then.
     pub is_taken_over: bool,
     pub domains: u64,
-    /// The domains that list no other node that accepts mail, and the first of them.
+    /// The number of domains that list no other node that accepts mail. `first_alone` names the first of them.
     pub alone: u64,
     pub first_alone: Vec<String>,
     /// The domains whose MX records are not known.
@@ -40,9 +40,9 @@ pub struct NameUse {
 /// Where the MX records come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Zones {
-    /// The DNS. Without an answer in time, the last stored check counts.
+    /// The records are looked up in the DNS. If it does not answer in time, the last stored check is used.
     LookedUp,
-    /// The last stored checks. This is for a page, which must not wait for the DNS.
+    /// The records come from the last stored checks. This is for a page, which must not wait for the DNS.
     Stored,
 }
 

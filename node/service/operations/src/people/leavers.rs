@@ -47,7 +47,8 @@ impl Roster {
 }
 
 impl LeaverAccounts {
-    /// `editor` answers for the change. `is_present`: its holder makes the change, and so has not left.
+    /// `editor` is the account that is responsible for the change. `is_present`: its holder makes the change, and so
+    /// has not left.
     pub(super) fn read(
         view: &dyn KvRead,
         domain: &Domain,

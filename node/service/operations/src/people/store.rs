@@ -35,7 +35,7 @@ pub(super) struct Draft {
     has_id_level: bool,
     editor: String,
     now: Timestamp,
-    /// The version of the source that asks for the change. 0: a person does.
+    /// The version of the source that asks for the change. It is 0 if a person makes the change.
     pub(super) source: u64,
 }
 

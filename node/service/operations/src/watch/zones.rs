@@ -207,7 +207,7 @@ async fn periodic_check(
     let last = query::zone(&cluster.view(), &domain).ok().flatten();
     let is_its_time = last.is_some_and(|it| daily_time(&domain, it.checked_at) <= cluster.time());
     let mut checked = check(cluster, resolver, domain, &RelayAnswer::Unknown).await;
-    // A domain with a wrong zone is not protected anyway.
+    // The primary is asked about relaying only if the zone is right, because the domain is unprotected otherwise.
     if let Ok(zone) = &mut checked.zone
         && zone.fault.is_empty()
         && (are_few || is_its_time)

@@ -1,4 +1,4 @@
-//! Reads from the ledger why each recipient of a message is where it is.
+//! Reads from the ledger the state of each recipient of a message, and the reason for that state.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,8 @@ pub fn locate(
     }))
 }
 
-/// What keeps all queued mail of a domain, in a few words for operators. Empty: nothing is known to.
+/// Says in a few words, for operators, why none of a domain's queued mail is delivered. The text is empty if no reason
+/// is known.
 pub fn why_queued(
     view: &dyn KvRead,
     domain: &Domain,
@@ -67,7 +68,7 @@ pub fn why_queued(
 }
 
 impl MailRow {
-    /// Why each recipient of the row is in its state. A notification's recipient is only in [`locate`].
+    /// Why each recipient of the row is in its state. Only [`locate`] returns the recipient of a notification.
     pub fn whereabouts(
         &self,
         view: &dyn KvRead,
@@ -139,7 +140,8 @@ impl MailRow {
     }
 }
 
-/// What keeps all queued mail of a domain, whatever the server has last replied. It comes with its technical text.
+/// Returns what blocks the delivery of all queued mail of a domain, such as a pause or an outage, with its technical
+/// text. It takes precedence over the server's last reply to a message.
 fn obstacle(
     view: &dyn KvRead,
     domain: &Domain,

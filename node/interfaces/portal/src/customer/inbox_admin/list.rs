@@ -238,7 +238,8 @@ impl Page {
         people(self.addresses.waiting)
     }
 
-    /// The private addresses that are confirmed, and all that do not wait. `None`: there is nothing to confirm.
+    /// Returns the number of confirmed private addresses, and the total without those that await an administrator's
+    /// review. `None`: there is nothing to confirm.
     fn confirmations(&self) -> Option<(u64, u64)> {
         let AddressCounts {
             confirmed,

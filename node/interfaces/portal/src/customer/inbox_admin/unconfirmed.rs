@@ -18,12 +18,13 @@ struct Page {
     frame: Frame,
     /// Each person, with the time of the last request.
     rows: Vec<(Row, Option<Timestamp>)>,
-    /// Of the people.
+    /// The version of the domain's list of people that this page shows.
     version: u64,
     is_away: bool,
     /// The people who get no link unless the administrator sends it.
     without_link: u64,
-    /// The people to whom a request can be sent now, and those of them who get links until then.
+    /// The number of people who can be asked to confirm now. `inherited` counts those of them who still get sign-in
+    /// links until they are asked.
     to_ask: u64,
     inherited: u64,
 }

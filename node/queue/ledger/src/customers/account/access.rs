@@ -11,24 +11,25 @@ use crate::{KvError, Tx, level, query, tables};
 /// The domains of an account that get a notice about its ended tokens. A reseller's account can have thousands.
 const NOTIFIED_DOMAINS_MAX: usize = 20;
 
-/// The same command may end issuers, whose events count from zero.
+/// The number of the first event about ended tokens. The same command may also remove identity providers, whose events
+/// are numbered from zero.
 const FIRST_EVENT: u64 = 1 << 15;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AccessEnd {
     /// The holder has given the old password and a new one.
     Changed,
-    /// With "Forgot password".
+    /// The password was reset with "Forgot password".
     ResetByLink,
-    /// By an operator or a billing system.
+    /// An operator or a billing system has reset the password.
     ResetByProvider,
     Removed,
 }
 
-/// The caller stores or deletes the row.
+/// Revokes the account's credentials, as far as `cause` demands. The caller then stores or deletes the row.
 ///
-/// Sessions end with the epoch, and invitations with the time of the password. Links to inboxes are in other rows, and
-/// `query::key_maker` compares them with the time of the last reset.
+/// A new epoch invalidates the sessions, and the password's new time the invitations. Links to inboxes are in other
+/// rows, and `query::key_maker` compares them with the time of the last reset.
 pub(crate) fn end(
     tx: &mut Tx<'_>,
     name: &str,
@@ -72,7 +73,8 @@ fn end_tokens(tx: &mut Tx<'_>, row: &mut proto::AccountRow) -> Vec<proto::EndedT
     ended
 }
 
-/// A server that fetches or sends mail with an ended token fails without a person in front of it.
+/// Sends a notice about revoked tokens that fetch or send mail. Servers use those unattended, so nobody would see the
+/// failure.
 fn announce_mail_tokens(
     tx: &mut Tx<'_>,
     account: &str,

@@ -19,7 +19,7 @@ const REQUESTS_KEPT: usize = 3;
 /// What is known of whether a private address is its user's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AddressConsent {
-    /// By the user, or by the company's directory.
+    /// The user has confirmed the address, or it comes from the company's directory.
     Confirmed,
     /// The address was entered before there were confirmations. It gets links until its user is asked.
     Inherited,
@@ -80,7 +80,7 @@ pub(crate) fn request(
     if let Some(refusal) = access_refusal(tx.kv, domain, account, &[])? {
         return refuse(refusal);
     }
-    // A mail names the address that its code confirms.
+    // Each request names the private address that its code confirms, so that address must not have changed.
     for (name, address) in names.iter().zip(addresses) {
         if query::inbox(tx.kv, domain, name)?.is_none_or(|it| !it.has_private_address(address)) {
             return refuse(Refusal::PeopleChanged);

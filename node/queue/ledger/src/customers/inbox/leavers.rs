@@ -1,6 +1,7 @@
 //! The addresses of removed people. Whoever gets such an address later does not see the mail that came for the leaver.
 //!
-//! An address is remembered only while the domain has mail of that time. Sweep visits the rows in a circle.
+//! An address is remembered only while the domain has mail of that time. The command Sweep checks a part of the rows
+//! each time, and starts again after the last.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::mail::queue::queries::entry;
 use crate::mail::recipients::queries::listed_name;
 use crate::{Kv, KvError, KvRead, level, query, row, tables};
 
-/// The remembered addresses of one domain: more than all its people can have at one time.
+/// The limit on the remembered addresses of one domain. It is more than all its users can have at one time.
 const ADDRESSES_MAX: u64 = 100_000;
 
 const SWEEP_ROWS_MAX: usize = 256;
@@ -21,7 +22,8 @@ const SWEEP_ROWS_MAX: usize = 256;
 /// Mail is stored in the order in which its transfer ended, and has the time when that began.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3600);
 
-/// From when on the inbox shows the mail for this local part. Sharing a group's address is no takeover.
+/// Returns the time from which the inbox shows the mail for this local part. A user who takes over a leaver's address
+/// sees only later mail. That limit does not apply to the address of a group that the user is in.
 pub fn address_held_since(
     kv: &dyn KvRead,
     domain: &Domain,

@@ -15,7 +15,7 @@ use crate::{Effect, Kv, KvError, Refusal, Reply, Tx, query, refuse, row, tables}
 pub(crate) struct Undelivered {
     pub(crate) messages: u64,
     pub(crate) expired: u64,
-    /// Those of unauthenticated senders that a working server has turned down. They are no reason for a digest.
+    /// The messages of unauthenticated senders that a working server has not accepted. They are no reason for a digest.
     pub(crate) spam: u64,
     /// Messages in a long streak of refusals. Those that are kept for a retry do not count in `messages`.
     pub(crate) refused: u64,

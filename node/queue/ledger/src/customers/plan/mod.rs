@@ -62,7 +62,7 @@ pub struct Plan {
     pub ping: bool,
     /// How long mail that ends undelivered can be redelivered.
     pub keep_finished_ms: u64,
-    /// That time is set, and is not the default.
+    /// Whether the plan sets `keep_finished_ms`, instead of using the default.
     pub has_keep_finished: bool,
     /// Outside recipients of an account in an hour. Zero: no limit.
     pub send_recipients: u64,

@@ -12,7 +12,7 @@ use crate::{Effect, KvError, KvRead, Tx, Zone, level, query, row, tables};
 /// The last check of the zone, if today's primary is or was its first MX.
 pub fn zone_of_primary(kv: &dyn KvRead, record: &DomainRecord) -> Result<Option<Zone>, KvError> {
     let host = &record.primary.host;
-    // The record may have U-labels, which the DNS does not have.
+    // The primary's name may be stored in Unicode (U-labels), but the DNS has its ASCII form.
     let in_dns = match Domain::parse(host) {
         Ok(name) if !host.is_ascii() => name.to_string(),
         _ => host.clone(),

@@ -71,7 +71,7 @@ pub(crate) fn refusal<'a>(
         let policy = query::policy(kv, owner)?;
         let has_room = share.fits(kv, owner, &policy)?;
         full += usize::from(!has_room || share.has_too_many_hosts);
-        // The logs of release 0.1.0 replay with their replies.
+        // A log of release 0.1.0 must give the same replies when it is replayed.
         let was_for_good = policy.is_too_large(share.bytes) && query::level(kv)? < level::FATES;
         full_for_good &=
             !has_room && !share.has_too_many_hosts && (policy.full_for_good || was_for_good);

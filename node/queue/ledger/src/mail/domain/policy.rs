@@ -94,7 +94,8 @@ pub struct Policy {
     pub send_recipients: Option<u64>,
     /// How long mail that ends undelivered can be redelivered. A change applies to mail that ends later.
     pub keep_finished: Duration,
-    /// The same for mail that expires without a bounce before the primary has answered it. Derived from `keep_finished`.
+    /// How long mail is kept that expires without a bounce before the primary has answered it. It is derived from
+    /// `keep_finished`.
     pub keep_unanswered: Duration,
     /// How long delivered mail can be redelivered. Zero: its content is not kept.
     pub keep_delivered: Duration,

@@ -1,4 +1,7 @@
-//! Applies `rule.rs` to the refusals of one Settle.
+//! Decides whether each refused recipient bounces now or is retried later, by the rule in `rule.rs`.
+//!
+//! The refusals come from one `Settle`, the command that records a primary's answers. `Books` has the domain's policy
+//! and running totals during that command. In a *round*, the other nodes try a message before it may bounce.
 
 use std::time::Duration;
 
@@ -48,7 +51,7 @@ pub(crate) trait AnswerMemory {
     fn write(self, row: &mut proto::HealthRow);
 }
 
-/// The time and the circumstances of a Settle.
+/// The time of a `Settle` command, and what is known about the primary at that time.
 pub(crate) struct Moment {
     pub(crate) now: Timestamp,
     /// When the primary last came back.
@@ -101,7 +104,8 @@ impl<M: AnswerMemory> RefusalJudge<M> {
                 last_accepted_at: health.last,
                 is_first_mx: books.policy.first_mx,
             },
-            // An external server is not one that is being restored, and the sender should be told.
+            // The probation protects a customer's server while it is restored. An external server gets none, so that
+            // the sender is notified soon.
             probation: if is_external {
                 Probation::For(Duration::ZERO)
             } else {
@@ -125,7 +129,8 @@ impl<M: AnswerMemory> RefusalJudge<M> {
         }
     }
 
-    /// The time of a refused recipient runs from its first refusal, however long the round takes.
+    /// Records when each recipient was first refused. Its probation runs from then, however long the other nodes take
+    /// to try.
     pub(crate) fn note_first_refusals(
         &self,
         rows: &mut MessageRows<'_>,
@@ -237,8 +242,8 @@ impl<M: AnswerMemory> RefusalJudge<M> {
     }
 }
 
-/// After a long outage, the lifetime of its mail could end before the server had its day. So refused mail lives up to a
-/// day longer, if its lifetime is at least a day.
+/// A primary gets a day after an outage to restore its mailboxes. After a long outage, refused mail could expire before
+/// that day is over. So it is kept for up to a day longer, if its queue lifetime is at least a day.
 fn outlast_restore(books: &Books<'_>, rows: &mut MessageRows<'_>, case: &RefusalCase) {
     let (Probation::For(probation), Some(expires_at)) =
         (case.probation, books.policy.expires_at(case.received_at))

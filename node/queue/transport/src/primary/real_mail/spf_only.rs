@@ -24,7 +24,7 @@ pub struct SpfOnlyRefusals {
 }
 
 impl RealMail<'_> {
-    /// `None`: the primary has accepted such mail, or has not refused enough of it to tell.
+    /// `None`: the primary has accepted such mail, or has refused too little of it for an alarm.
     pub fn spf_only_refusals(&self) -> Result<Option<SpfOnlyRefusals>, KvError> {
         let Some(accepted_at) = self.log.refuses_spf_only_since() else {
             return Ok(None);

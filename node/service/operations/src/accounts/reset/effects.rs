@@ -33,7 +33,7 @@ pub struct DomainEffects {
 }
 
 impl ResetEffects {
-    /// Of the account's last reset.
+    /// Reads the effects of the account's last password reset.
     pub fn read<'a>(cluster: &'a Cluster, name: &str) -> BoxFuture<'a, Result<Self, KvError>> {
         let (name, now) = (account_name(name), cluster.time());
         Box::pin(

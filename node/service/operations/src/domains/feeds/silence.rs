@@ -12,7 +12,7 @@ use crate::domains::state::{Kind, Problem};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// A feed with a longer time between two runs is not regular. So a weekly one is.
+/// The longest interval between two runs of a regular feed. It is eight days, so that a weekly feed counts as regular.
 const INTERVAL_MAX: Duration = Duration::from_secs(8 * 86_400);
 
 /// How often the time of an unchanged list is recorded.

@@ -23,7 +23,7 @@ pub struct FedDomain {
     pub primary: Primary,
     /// As [`recipients::parse`] returns them. Empty: the list stays as it is.
     pub names: Vec<String>,
-    /// For a new domain.
+    /// The plan that the domain gets if it is new.
     pub plan: Option<String>,
     pub confirm_removal: bool,
     pub dry_run: bool,
@@ -34,7 +34,7 @@ pub enum FeedResult {
     InSync {
         is_new: bool,
         difference: Difference,
-        /// Only its numbers of lost and confirmed names count.
+        /// The change of the list. Only its numbers of lost and confirmed names are used.
         loss: Changed,
         /// Whether the domain accepts only the listed names.
         is_list_on: bool,

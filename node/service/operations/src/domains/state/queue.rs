@@ -99,7 +99,7 @@ impl States<'_> {
                     })
                 });
         }
-        // A moment without a connection starts nothing again, or a flapping primary would never be stalled.
+        // A short interruption does not restart this timer. Otherwise a flapping primary would never count as stalled.
         let quiet_since =
             (health.last.max(policy.resumed_at)).max(real_mail.back_at.unwrap_or_default());
         if now.since(quiet_since) >= STALLED_AFTER
