@@ -115,7 +115,7 @@ impl AddressBook {
         let mut seen = HashSet::new();
         let mut senders = Vec::new();
         for mut sender in proven {
-            // Only the domain is proven. The name must not pose as a colleague, or as another address.
+            // Only the sender's domain is authenticated. The name must not pose as a colleague, or as another address.
             if sender.name.contains('@') || names.contains(&*comparable(&sender.name)) {
                 sender.name.clear();
             }

@@ -126,7 +126,7 @@ fn commands_of(batch: &[Waiting]) -> Vec<Bytes> {
 enum Try {
     /// The replies, and the index of the entry. A leader up to feature level 6 sends 0 as the index.
     Done(Vec<Reply>, u64),
-    /// The batch was not proposed: it has entered no log, so it is safe to propose it again. The text says why.
+    /// The batch was not proposed, so it has entered no log. The text says why.
     Not(String),
     /// The batch may have entered a log.
     Unknown(String),

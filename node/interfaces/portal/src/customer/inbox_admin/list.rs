@@ -238,8 +238,8 @@ impl Page {
         people(self.addresses.waiting)
     }
 
-    /// Returns the number of confirmed private addresses, and the total without those that await an administrator's
-    /// review. `None`: there is nothing to confirm.
+    /// Returns the number of confirmed private addresses, and the total without those that wait for another account to
+    /// keep them. `None`: there is nothing to confirm.
     fn confirmations(&self) -> Option<(u64, u64)> {
         let AddressCounts {
             confirmed,

@@ -80,7 +80,7 @@ pub struct AddressCounts {
     /// See [`AddressConsent::Inherited`].
     pub inherited: u64,
     pub unconfirmed: u64,
-    /// The addresses that await an administrator's review. They are in none of the other counts.
+    /// The addresses that wait for another account to keep them. They are in none of the other counts.
     pub waiting: u64,
 }
 

@@ -62,7 +62,7 @@ pub(super) struct Rules {
     /// Until then a refused backlog of authenticated spam may keep the domain yellow.
     spam_looks_real_until: Timestamp,
     restarted_at: Timestamp,
-    /// Proven messages of an earlier backlog that have expired while the server deferred everything.
+    /// Authenticated messages of an earlier backlog that have expired while the server deferred everything.
     expired_in_stalls: BTreeSet<MessageId>,
     /// Mail of an authenticated sender has ended undelivered since the last digest.
     is_digest_due: bool,
