@@ -1,4 +1,4 @@
-//! The one reader and writer of MIME messages, for lists, pages, the API, signatures and bounces.
+//! Reads MIME messages for lists, pages, the API and signatures, and writes the messages that users compose.
 //!
 //! Pure: no runtime, clock or socket. Every message is untrusted, so time and memory are linear in its size, and
 //! nothing recurses without a limit.
@@ -8,6 +8,9 @@
 //!
 //! `header.rs` and `message.rs` decode what a person reads, with the decoders in `encoding/`. `html/` sanitizes HTML.
 //! `draft.rs` writes a message, and `answer.rs` prepares a reply or a forward. `verdict.rs` judges the From field.
+//!
+//! Other crates handle MIME too. `smtp/src/seven_bit.rs` parses a message while it converts it to 7 bits.
+//! `mail/src/dsn/` writes bounces, and `operations/src/notices/branding.rs` writes the mail to customers.
 
 mod answer;
 mod blind_copies;

@@ -1,7 +1,9 @@
 //! The faults of the nodes and of the cluster: when each applies, how grave it is, and its words.
 //!
-//! `status`, `events`, `doctor`, the console and the alarms all read these two tables, so they cannot disagree. A new
-//! fault is a new row. The facts in a status come from `cluster/src/membership/health.rs`.
+//! `status`, `events`, `doctor`, the console and the alarms all get their faults from these two tables. A new fault is
+//! a new row. But the console's page "Problems" does not take its colours from `Gravity`: a fault is red there only if
+//! its kind of event is in `CRITICAL`, in `portal/src/console/findings.rs`. The facts in a status come from
+//! `cluster/src/membership/health.rs`.
 
 pub mod cluster;
 pub mod node;
