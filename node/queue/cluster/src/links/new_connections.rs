@@ -1,4 +1,5 @@
-//! Tests whether this node could still open a connection to each other member.
+//! Tests whether this node could still open a connection to each other member. A link is good only if a new connection
+//! opens, at any of the member's addresses.
 //!
 //! Open connections can work for months after a change of a firewall, the DNS or a clock has made new ones impossible.
 //! The cluster would then fall apart at the next restart or network outage. The result only goes into reports: as long

@@ -7,6 +7,8 @@
 //!
 //! Time says whether a node is current (`status/lag.rs`). A count of entries cannot: a full disk stops the log a few
 //! entries behind, and a healthy node of a busy cluster is hundreds behind.
+//!
+//! Healthy nodes reach each other in both directions, and with large packets (`cluster/src/links/`).
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;

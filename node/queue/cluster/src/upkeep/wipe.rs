@@ -3,6 +3,8 @@
 //!
 //! The same steps work on a node that has applied every entry and on one that got a snapshot. They keep no progress, so
 //! a node that stops meanwhile begins again.
+//!
+//! The node records a wipe only when the files with the erased data are gone.
 
 use std::io;
 use std::time::Duration;

@@ -8,6 +8,9 @@
 //! | `walk.rs` | the pages of all domains |
 //! | `index.rs`, `candidates.rs` | shortcuts for a search of much mail |
 //! | `tally.rs`, `rejected.rs` | the numbers of each state; mail that is in no list |
+//!
+//! Queued and finished mail have one kind of row. What the rights hide does not match a search either. Only the lists
+//! of sent mail apply their rights in the portal. `../whereabouts/` says why a message waits.
 
 mod candidates;
 mod filter;

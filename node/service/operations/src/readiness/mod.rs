@@ -1,4 +1,5 @@
-//! Whether the cluster is ready for customers: `holdfast doctor --cluster`, and the daily check. No check sends mail.
+//! Whether the cluster is ready for customers: `holdfast doctor --cluster`, and the daily check. No check sends mail,
+//! and what a check cannot test never counts as good. Only the faults of the daily check are stored and cause notices.
 //!
 //! Each subject has its file. `setup.rs` asks the nodes for their settings, and `remarks.rs` stores the faults of the
 //! daily check, for notices and `holdfast events`. Links and spare nodes are judged in `reports/src/readiness.rs`, from the cluster's status.

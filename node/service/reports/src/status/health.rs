@@ -1,4 +1,6 @@
 //! The cluster's failure tolerance, and the sentences of `holdfast status` about its health.
+//!
+//! A node without a region counts as if it could fail together with any other.
 
 use std::collections::BTreeMap;
 use std::fmt;

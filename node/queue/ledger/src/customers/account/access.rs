@@ -1,5 +1,8 @@
 //! Ends the access that an account gives. Each new password and each removal passes [`end`], so a new kind of credential
 //! needs its rule only here.
+//!
+//! A user who leaves the company loses the account in the same log entry. `operations/src/people/access_tests.rs` tries
+//! every kind of credential against every way of ending access.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;

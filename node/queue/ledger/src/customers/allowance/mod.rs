@@ -2,6 +2,8 @@
 //!
 //! The limits are per domain, because a customer can add accounts. None of them rejects incoming mail. `apply.rs` keeps
 //! the counts. What was stored before level 7 is not counted.
+//!
+//! Sign-in links to addresses that a customer chooses have a limit too (`mailing.rs`).
 
 pub(crate) mod apply;
 pub mod mailing;

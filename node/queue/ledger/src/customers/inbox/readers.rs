@@ -3,6 +3,8 @@
 //! What an account has seen or entered counts only while that account may read the mail, and does not return with the
 //! right. What it has only chosen for the domain, automatic links and the feed of people, passes to the *domain's
 //! account* then. That one has no row and no password, so [`query::account`] never finds it.
+//!
+//! A sign-in link that has become invalid never becomes valid again.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;

@@ -2,6 +2,8 @@
 //!
 //! An issuer can open every inbox of its domain. So it is in force only while the account that chose it may read all
 //! that mail. Each choice has a new id, which links, bindings and sessions name. They all end with it.
+//!
+//! An issuer opens only the inboxes of its own domain.
 
 pub(crate) mod apply;
 pub(crate) mod health;

@@ -1,6 +1,8 @@
 //! Events, and the targets that are told of them. A *notice* is one event on its way to one target.
 //!
 //! A target belongs to a domain, or to the operator (`None`), who is told about all domains.
+//!
+//! An event enters the ledger once, whichever node leads. Its notices arrive at least once, under the event's id.
 
 pub(crate) mod announce;
 pub(crate) mod apply;

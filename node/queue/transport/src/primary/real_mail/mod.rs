@@ -9,6 +9,8 @@
 //! | `holdup.rs` | why a message has not been delivered |
 //! | `refused_share.rs` | whether the server is refusing real mail |
 //! | `spf_only.rs` | whether it refuses the mail that fails DMARC once a node forwards it |
+//!
+//! The ledger only logs the replies, and keeps the mail that a node names in `KeepRefusedMail`.
 
 mod holdup;
 mod refused_share;

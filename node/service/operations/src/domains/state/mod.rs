@@ -3,6 +3,8 @@
 //! The state is a list of problems. What is not known is a problem too, so a domain is green only if the cluster has
 //! evidence for all of this: senders find a node that takes mail, the log commits, the primary answers, a usual message
 //! fits, queued mail moves, nothing waits for a person, and nothing has expired unseen.
+//!
+//! No interface decides a colour, a problem, or which MX records are missing (`../mx_coverage.rs`).
 
 pub mod backlog;
 mod preparation;
