@@ -7,6 +7,21 @@
 //!
 //! Only a disk of that minority is set back, and only while all other nodes work. A clone runs only while its original
 //! answers: otherwise the node has moved, as far as the cluster can know.
+//!
+//! The tests play these kinds of storm:
+//!
+//! - **Plain** (soak): up to four faults at once, while nodes join and leave.
+//! - **With people**: the same faults without joins, wrong clocks and bad name servers. Senders have a public address
+//!   and are authenticated, unknown or forged, and their DNS fails at times. Primaries refuse unknown users and spam,
+//!   and defer full mailboxes. One domain passes sessions through, and the other has a quota. `src/office/deeds.rs`
+//!   plans what an operator and a customer do meanwhile.
+//! - **With outages**: kills, pauses, power cuts and partitions, while the primaries are down and up for 45 seconds
+//!   each. The webhook fails once for each event.
+//! - **Scripted** (soak): each ailment of a half-well node strikes the holder of a lease, while an operator holds and
+//!   deletes mail, names a new primary, and pauses. The nodes know no phrases (`HOLDFAST_NO_PHRASES`), as in storms
+//!   with an even seed.
+//! - **Slow** (soak): nodes stay half well for up to a minute, and links are refused or lose large packets for up to
+//!   100 seconds, while an operator pauses, holds and deletes.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;

@@ -5,6 +5,8 @@
 //! end one message on each connection when it wakes.
 //!
 //! A command counts as tested if the server was up after that time, and mail that the command stops was waiting.
+//!
+//! The strict limit is the time that the manual promises, plus 3 seconds for the network and the record.
 
 use crate::history::{Event, Fault, History, Limits, Stop, Stopped, Wait};
 use crate::invariants::Verdict;

@@ -7,7 +7,8 @@
 //! - An honest sender is told, authenticated or not. The exception is spam from a sender who is not authenticated. A
 //!   forged sender is not told, unless a person decides so.
 //! - Failed mail keeps its content for its time, unless a disk was full, and arrives if a person restores it.
-//! - All views give the same numbers.
+//! - List, status, usage, metrics, events, trace, API and portal give the same numbers. Only tests with an `Office`
+//!   read more than the list.
 
 use std::collections::{BTreeMap, BTreeSet};
 

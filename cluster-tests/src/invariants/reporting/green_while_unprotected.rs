@@ -1,7 +1,8 @@
 //! No node shows a domain as green while the record shows that its mail is turned away, held up or lost.
 //!
-//! The record gives *troubles*: times in which something was wrong for a domain. Once the nodes have had the time to
-//! notice one, they must not say green until it ends.
+//! The record gives *troubles*: times in which something was wrong for a domain. The node had no quorum, the quota
+//! turned senders away, or mail stood still, was on hold or had expired. Once the nodes have had the time to notice
+//! one, they must not say green until it ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 

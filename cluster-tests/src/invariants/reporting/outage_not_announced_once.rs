@@ -1,5 +1,6 @@
-//! Each outage that is longer than the threshold makes one event "down" and then one event "back". Each arrives at least
-//! once, signed, and always under the same id.
+//! Each outage that is longer than the threshold makes one event "down" and then one event "back". Each arrives at
+//! least once, signed, and always under the same id. The reference library of Standard Webhooks must accept the
+//! signature.
 //!
 //! Outages that follow each other closely may count as one. So the number of events lies between that of the long,
 //! separate outages and that of all outages.
