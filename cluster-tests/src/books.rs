@@ -152,7 +152,7 @@ pub enum Sender {
     /// `<>`.
     Null,
     /// SPF says `pass`, or the client has a private address and is not checked.
-    Proven,
+    Authenticated,
     /// SPF says `pass` while the DNS works.
     Shaky,
     /// The domain has no SPF record.
@@ -166,13 +166,13 @@ impl Sender {
         let all = [Self::Null, Self::Shaky, Self::Unknown, Self::Forged];
         let domain = crate::history::domain_of(reverse_path);
         let found = all.into_iter().find(|sender| sender.domain() == domain);
-        found.unwrap_or(Self::Proven)
+        found.unwrap_or(Self::Authenticated)
     }
 
     pub fn domain(self) -> &'static str {
         match self {
             Self::Null => "",
-            Self::Proven => "sender.test",
+            Self::Authenticated => "sender.test",
             Self::Shaky => "shaky.test",
             Self::Unknown => "unknown.test",
             Self::Forged => "forged.test",

@@ -295,7 +295,8 @@ async fn a_sender_whose_dns_failed_is_checked_again_and_delays_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn before_the_upgrade_is_finalized_only_proven_senders_are_notified_and_ends_are_counted() {
+async fn before_the_upgrade_is_finalized_only_authenticated_senders_are_notified_and_ends_are_counted()
+ {
     let mut it = Delivering::open_at(level::FATES - 1, zone_of_a()).await;
     it.send(FOREIGN, "victim@a.example", "unknown", "hello")
         .await;

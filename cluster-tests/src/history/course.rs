@@ -246,7 +246,7 @@ impl History {
         let finalized = self.finalized();
         let lifetimes = self.lifetimes();
         let has_ended = |to: &str, course: &Course<'_>| {
-            let is_silent = Sender::from_envelope(course.reverse_path) != Sender::Proven;
+            let is_silent = Sender::from_envelope(course.reverse_path) != Sender::Authenticated;
             let has_failed = course.is_refused || lifetimes.earliest_end(to, course) <= finalized;
             let is_gone = |act, after| course.acted(act).is_some_and(|at| at + after <= finalized);
             course.begun < finalized

@@ -56,7 +56,7 @@ fn send(desk: &Desk, from: &str, cookie: &str, key: &str) {
     let (recorder, number) = (&desk.recorder, FIRST_NUMBER + desk.recorder.next_delivery());
     let attempt = AttemptId(number);
     let stage = Stage::AfterTheDot;
-    let to = format!("customer{number}@{}", Sender::Proven.domain());
+    let to = format!("customer{number}@{}", Sender::Authenticated.domain());
     let cc = format!("reader1+{number}@{LISTED}");
     let recipients = vec![to.clone(), cc.clone(), from.to_owned()];
     let (nonce, subject) = (format!("{number:032}"), format!("{ANSWER}{number}"));

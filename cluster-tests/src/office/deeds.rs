@@ -188,7 +188,7 @@ impl Office {
 
     fn order_senders(&self) {
         let Some(token) = &self.billing else { return };
-        for sender in [Sender::Proven, Sender::Shaky, Sender::Unknown] {
+        for sender in [Sender::Authenticated, Sender::Shaky, Sender::Unknown] {
             let order =
                 json!({"name": sender.domain(), "reference": "1", "primary": "mail.stranger.test"});
             wait_for("an order", || {

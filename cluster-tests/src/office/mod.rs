@@ -172,7 +172,7 @@ impl Office {
 
     fn set_dns(&mut self, fails: bool) {
         let [proven, shaky, unknown, forged] = [
-            Sender::Proven,
+            Sender::Authenticated,
             Sender::Shaky,
             Sender::Unknown,
             Sender::Forged,

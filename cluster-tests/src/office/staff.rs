@@ -166,7 +166,7 @@ impl Staff {
         format!(
             "{PRIVATE}{name}.{}@{}",
             self.account,
-            Sender::Proven.domain()
+            Sender::Authenticated.domain()
         )
     }
 }

@@ -198,7 +198,7 @@ fn ended_outside(history: &History, rows: &[Row], state: State) -> u64 {
     });
     let ended = earlier
         .chain(rows)
-        .filter(|row| row.status == state && row.domain == Sender::Proven.domain());
+        .filter(|row| row.status == state && row.domain == Sender::Authenticated.domain());
     BTreeSet::from_iter(ended.map(|row| &row.id)).len() as u64
 }
 
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_discarded_answer_counts_once_also_after_it_has_left_the_list() {
-        let outside = Sender::Proven.domain();
+        let outside = Sender::Authenticated.domain();
         let history = history(&[Event::Read(Books {
             rows: vec![discarded("old", outside), discarded("new", outside)],
             is_at_rest: false,

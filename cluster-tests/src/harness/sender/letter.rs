@@ -79,7 +79,7 @@ impl Letter {
 
     /// Makes it one of a series: all letters of a writer go to the same mailboxes, so they have an order.
     pub(crate) fn continue_series(&mut self, writer: usize) {
-        self.reverse_path = format!("writer{writer}@{}", Sender::Proven.domain());
+        self.reverse_path = format!("writer{writer}@{}", Sender::Authenticated.domain());
         for to in &mut self.recipients {
             *to = format!("{PEN}{}@{}", writer as u64 % MAILBOXES, domain_of(to));
         }
@@ -89,11 +89,11 @@ impl Letter {
 
     /// Makes it a letter from any kind of sender to any kind of mailbox. Some are spam.
     pub(crate) fn vary(&mut self) {
-        use Sender::{Forged, Proven, Shaky, Unknown};
+        use Sender::{Authenticated, Forged, Shaky, Unknown};
         let mut random = Random::new(self.seed ^ !self.number);
         let number = self.number;
         if !self.reverse_path.is_empty() {
-            let sender = random.pick(&[Proven, Shaky, Unknown, Forged]);
+            let sender = random.pick(&[Authenticated, Shaky, Unknown, Forged]);
             self.reverse_path = format!("author{number}@{}", sender.domain());
         }
         self.is_spam = random.one_in(10);

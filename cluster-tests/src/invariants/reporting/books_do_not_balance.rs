@@ -176,7 +176,7 @@ impl Case<'_> {
             _ if self.to == course.reverse_path => false,
             // Only a redelivery has failed.
             _ if course.deliveries.iter().any(|then| *then <= at) => false,
-            (State::Dropped, Sender::Proven) => true,
+            (State::Dropped, Sender::Authenticated) => true,
             (State::Dropped, Sender::Shaky | Sender::Unknown) => !course.is_refused_as_spam,
             _ => false,
         };

@@ -103,7 +103,7 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
         }
         office.outlast();
         for _ in 0..COPIES {
-            send(Sender::Proven, "reader", COPY_BYTES);
+            send(Sender::Authenticated, "reader", COPY_BYTES);
         }
         run.wait_until_delivered(PASSING);
 
@@ -120,7 +120,7 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
             office.look().iter().any(has_given_way).then_some(())
         });
         // No operator has made room.
-        send(Sender::Proven, "reader", 1000);
+        send(Sender::Authenticated, "reader", 1000);
         let rows = office.balance();
         let count = |state, content: &[Content]| {
             let is_one = |row: &&Row| {

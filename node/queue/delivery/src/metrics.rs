@@ -119,7 +119,7 @@ impl Counters {
             ),
             (
                 "forged_dropped",
-                "Messages dropped without a notification, because the sender looks forged, or is not proven and sent spam",
+                "Messages dropped without a notification, because the sender looks forged, or is not authenticated and sent spam",
                 &self.forged_dropped,
             ),
             (

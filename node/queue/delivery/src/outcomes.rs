@@ -106,7 +106,7 @@ fn after_attempt(
     let kept = kept.filter_map(|it| envelope.recipients.get(*it as usize));
     let to: Vec<String> = kept.map(|to| to.address.to_string()).collect();
     let is_final = row.retry_at.is_none() && query::level(view)? < level::FATES;
-    let text = if is_final && envelope.proof() != Proof::Proven {
+    let text = if is_final && envelope.proof() != Proof::Authenticated {
         "the sender is not proven and gets no notification; the message is kept until it expires"
     } else {
         "the refusal does not count yet: the message is tried again, or an operator decides"

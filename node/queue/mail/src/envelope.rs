@@ -75,15 +75,15 @@ impl Envelope {
     /// What is known about the sender. One that was not checked counts as authenticated.
     pub fn proof(&self) -> Proof {
         let checked = self.authentication.as_ref();
-        checked.map_or(Proof::Proven, |it| it.proof)
+        checked.map_or(Proof::Authenticated, |it| it.proof)
     }
 
     /// The domain of the sender, if SPF or DKIM was checked and has authenticated it.
-    pub fn proven_domain(&self) -> Option<&Domain> {
+    pub fn authenticated_domain(&self) -> Option<&Domain> {
         let checked = self.authentication.as_ref()?;
         match &self.reverse_path {
             ReversePath::Mailbox(from)
-                if checked.proof == Proof::Proven && !checked.results.is_empty() =>
+                if checked.proof == Proof::Authenticated && !checked.results.is_empty() =>
             {
                 from.domain()
             }
@@ -125,7 +125,7 @@ impl Envelope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
     /// SPF or DKIM confirms the domain, or the client is the domain's own server.
-    Proven,
+    Authenticated,
     /// The checks neither authenticate the sender nor show that it is forged.
     Unknown,
     /// The DNS gave no answer. The sender is checked again before a notification is written.
@@ -151,7 +151,7 @@ impl Authentication {
     /// The result for a submitted message, whose sender is authenticated by the login alone.
     pub fn by_login() -> Self {
         Self {
-            proof: Proof::Proven,
+            proof: Proof::Authenticated,
             results: String::new(),
             spam_status: None,
             relies_on_spf: false,

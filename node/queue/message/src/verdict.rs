@@ -22,8 +22,8 @@ pub struct Verdict {
 /// The verdict in short, for a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
-    Proven,
-    Unproven,
+    Authenticated,
+    Unauthenticated,
     Forged,
     Spam,
 }
@@ -48,8 +48,8 @@ pub fn trust(envelope: &Envelope, summary: &Summary) -> Trust {
         address: summary.from_address.clone(),
     };
     match judge(envelope, &[from]).0 {
-        Level::Good => Trust::Proven,
-        Level::Unknown => Trust::Unproven,
+        Level::Good => Trust::Authenticated,
+        Level::Unknown => Trust::Unauthenticated,
         Level::Warning if is_spam(envelope) => Trust::Spam,
         Level::Warning => Trust::Forged,
     }

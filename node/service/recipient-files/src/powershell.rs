@@ -64,7 +64,9 @@ fn cut_short(records: &[Record<'_>]) -> Option<usize> {
                 .split_once('}')
                 .map_or((part, false), |it| (it.0, true));
             // In Windows-1252, the ellipsis does not decode.
-            let inside = inside.to_lowercase().replace(['…', char::REPLACEMENT_CHARACTER], "...");
+            let inside = inside
+                .to_lowercase()
+                .replace(['…', char::REPLACEMENT_CHARACTER], "...");
             let has_address = had_address || OF_ADDRESSES.iter().any(|it| inside.contains(it));
             if has_address && (inside.ends_with("...") || inside.contains("... ")) {
                 return Some(record.line);

@@ -96,9 +96,9 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
         unread,
         bodies: reports.iter().map(copy_at).collect(),
         pending_dsns: pending_dsns(&cluster, &envelope)?,
-        sender_proven: envelope.proof() == Proof::Proven,
+        sender_proven: envelope.proof() == Proof::Authenticated,
         proof: match envelope.proof() {
-            Proof::Proven => "proven",
+            Proof::Authenticated => "proven",
             Proof::Unknown => "unknown",
             Proof::DnsFailed => "dns_failed",
             Proof::Forged => "forged",

@@ -103,7 +103,7 @@ pub(super) async fn complete(
 
 impl AddressBook {
     async fn read(portal: &Portal, visitor: &Visitor) -> Result<Self, KvError> {
-        let senders = proven_senders(portal, visitor).await?;
+        let senders = authenticated_senders(portal, visitor).await?;
         let domain = &visitor.domain;
         let read = || colleagues(&portal.cluster.view(), domain);
         Ok(Self::new(portal.colleagues.get(domain, read)?, senders))
@@ -272,7 +272,10 @@ fn colleagues(view: &dyn KvRead, domain: &Domain) -> Result<Arc<[Contact]>, KvEr
 }
 
 /// The newest first. Domains are in A-labels, in which a look-alike stands out.
-async fn proven_senders(portal: &Portal, visitor: &Visitor) -> Result<Vec<Mailbox>, KvError> {
+async fn authenticated_senders(
+    portal: &Portal,
+    visitor: &Visitor,
+) -> Result<Vec<Mailbox>, KvError> {
     let page = list::newest(portal, visitor, None, MESSAGES_MAX).await?;
     let view = portal.cluster.view();
     let mut senders = Vec::new();
@@ -282,7 +285,7 @@ async fn proven_senders(portal: &Portal, visitor: &Visitor) -> Result<Vec<Mailbo
             && !row.sender.is_empty()
             && !visitor.is_named(&address)
             && let Some(envelope) = query::envelope(&view, row.id)?
-            && trust(&envelope, summary) == Trust::Proven
+            && trust(&envelope, summary) == Trust::Authenticated
         {
             senders.push(Mailbox {
                 name: shown(&summary.from_name),

@@ -83,7 +83,7 @@ struct Entry {
 impl Entry {
     fn warning(&self) -> Option<&'static str> {
         match self.trust {
-            Trust::Proven | Trust::Unproven => None,
+            Trust::Authenticated | Trust::Unauthenticated => None,
             Trust::Forged => Some("May be forged"),
             Trust::Spam => Some("May be spam"),
         }
@@ -273,7 +273,7 @@ impl List<'_> {
             alias: self.alias(row).unwrap_or_default(),
             sent,
             first_line: String::new(),
-            trust: envelope.map_or(Trust::Unproven, |it| trust(&it, row.summary())),
+            trust: envelope.map_or(Trust::Unauthenticated, |it| trust(&it, row.summary())),
         })
     }
 }

@@ -59,13 +59,15 @@ impl Answer {
         if !counts || is_repeated || cluster.level() < level::BOUNCE_ANSWERS {
             return Ok(None);
         }
-        Ok(query::proven_original(&view, bounce)?.map(|original| Self {
-            bounce,
-            domain: domain.to_owned(),
-            client: stranger(&original.client),
-            is_refused: attempted.refuses_all_nodes,
-            codes: reply_codes(reply),
-        }))
+        Ok(
+            query::authenticated_original(&view, bounce)?.map(|original| Self {
+                bounce,
+                domain: domain.to_owned(),
+                client: stranger(&original.client),
+                is_refused: attempted.refuses_all_nodes,
+                codes: reply_codes(reply),
+            }),
+        )
     }
 
     pub(super) async fn record(self, context: &Context) {

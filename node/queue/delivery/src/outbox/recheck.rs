@@ -145,7 +145,7 @@ async fn check(context: Arc<Context>, messages: Vec<(MessageId, Timestamp)>) -> 
 /// Returns whether the result was committed. If not, a later search finds the message again.
 async fn record(context: &Context, message: MessageId, found: Proof) -> bool {
     let (proof, text) = match found {
-        Proof::Proven => (found, "the sender is proven"),
+        Proof::Authenticated => (found, "the sender is proven"),
         Proof::Unknown => (found, "the sender is not proven"),
         Proof::Forged => (found, "the sender looks forged"),
         Proof::DnsFailed => (

@@ -149,7 +149,7 @@ impl<'a> SessionFilters<'a> {
             return Ok(authentication);
         }
         let unchecked = Authentication {
-            proof: holdfast_mail::Proof::Proven,
+            proof: holdfast_mail::Proof::Authenticated,
             results: String::new(),
             spam_status: None,
             relies_on_spf: false,

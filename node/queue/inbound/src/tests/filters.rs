@@ -150,7 +150,7 @@ async fn doubtful_mail_is_marked_or_refused_while_the_primary_is_down() {
         let status = status.and_then(|it| it.spam_status.clone());
         assert_eq!(status.as_deref().unwrap_or("unfiltered"), expected);
         assert!(
-            envelope.proof() == holdfast_mail::Proof::Proven,
+            envelope.proof() == holdfast_mail::Proof::Authenticated,
             "a filter does not judge senders"
         );
         let body = node.body(&envelope).await;

@@ -162,7 +162,7 @@ async fn check_senders(wait_max: Duration) {
             own,
             ann,
             &unsigned,
-            "proven: spf=pass smtp.mailfrom=a.example; dkim=none; dmarc=pass header.from=a.example",
+            "authenticated: spf=pass smtp.mailfrom=a.example; dkim=none; dmarc=pass header.from=a.example",
         ),
         (
             mark,
@@ -184,7 +184,7 @@ async fn check_senders(wait_max: Duration) {
             foreign,
             ann,
             &signed,
-            "proven: spf=fail smtp.mailfrom=a.example; dkim=pass header.d=a.example; dmarc=pass header.from=a.example",
+            "authenticated: spf=fail smtp.mailfrom=a.example; dkim=pass header.d=a.example; dmarc=pass header.from=a.example",
         ),
         (refuse, foreign, ann, &changed, "550 5.7.1 "),
         // The owner of b.example asks for nothing.
@@ -204,12 +204,18 @@ async fn check_senders(wait_max: Duration) {
         ),
         // A signature that was not verified proves nothing either way.
         (mark, foreign, ann, &key_fails, "dnsfailed"),
-        (refuse, foreign, ann, &with_length, "proven"),
-        (refuse, foreign, ann, &with_length_and_blanks, "proven"),
+        (refuse, foreign, ann, &with_length, "authenticated"),
+        (
+            refuse,
+            foreign,
+            ann,
+            &with_length_and_blanks,
+            "authenticated",
+        ),
         (refuse, foreign, ann, &of_a_part, "unknown"),
         (refuse, foreign, ann, &repaired, "451 4.7.5"),
         // A name whose DNS is silent spoils no other check.
-        (refuse, foreign, ann, &beside_silent, "proven"),
+        (refuse, foreign, ann, &beside_silent, "authenticated"),
         (
             refuse,
             foreign,
@@ -224,19 +230,31 @@ async fn check_senders(wait_max: Duration) {
         (refuse, foreign, "joe@b.example", &no_address, "550 5.7.1"),
         (mark, foreign, ann, &ninth, "unknown"),
         (mark, foreign, ann, &twentieth, "unknown"),
-        (refuse, foreign, ann, &many_fields, "proven"),
-        (refuse, foreign, ann, &many_names, "proven"),
+        (refuse, foreign, ann, &many_fields, "authenticated"),
+        (refuse, foreign, ann, &many_names, "authenticated"),
         (mark, foreign, ann, &too_many_fields, unverified),
         (mark, foreign, ann, &too_many_names, unverified),
         (mark, foreign, ann, &changed, "forged"),
         // Such a signature neither bounces honest mail nor lets a forger in.
         (refuse, foreign, ann, &too_many_names, "451 4.7.5"),
         (refuse, foreign, ann, &ninth, "451 4.7.5"),
-        (refuse, own, ann, &too_many_names, "proven"),
+        (refuse, own, ann, &too_many_names, "authenticated"),
         (mark, own, ann, &long_from, "552 5.3.4 the From field"),
         // Domains without SPF: the client is the mail exchanger, the domain's address, or neither.
-        (mark, "192.0.2.25", "joe@small.example", &other, "proven"),
-        (mark, "192.0.2.80", "joe@small.example", &other, "proven"),
+        (
+            mark,
+            "192.0.2.25",
+            "joe@small.example",
+            &other,
+            "authenticated",
+        ),
+        (
+            mark,
+            "192.0.2.80",
+            "joe@small.example",
+            &other,
+            "authenticated",
+        ),
         (mark, foreign, "joe@small.example", &other, "unknown"),
         (mark, foreign, "joe@lame.example", &other, "dnsfailed"),
         // A proxy hides the client's address.

@@ -111,7 +111,7 @@ impl Transaction<'_> {
             }
             // The login authenticates the envelope's sender, who is told of failures whatever the From field has.
             None if self.account.is_some() => Ok(Some(Authentication {
-                proof: Proof::Proven,
+                proof: Proof::Authenticated,
                 ..checked.authentication
             })),
             None => Ok(Some(checked.authentication)),

@@ -328,7 +328,8 @@ pub fn fit(envelope: &mut Envelope, level: u32) {
         checked.relies_on_spf &= level >= SPF_ONLY_MAIL;
     }
     if let Some(checked) = envelope.authentication.as_mut().filter(|_| level < FATES) {
-        checked.proof = wire::implied_proof(checked.proof == Proof::Proven, &checked.results);
+        checked.proof =
+            wire::implied_proof(checked.proof == Proof::Authenticated, &checked.results);
     }
 }
 

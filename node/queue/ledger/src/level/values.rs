@@ -129,7 +129,7 @@ fields! {
 variants! {
     BodyType: FIRST(SevenBit, EightBitMime);
     Ret: FIRST(Full, Headers);
-    Proof: FATES(Proven, Unknown, DnsFailed, Forged);
+    Proof: FATES(Authenticated, Unknown, DnsFailed, Forged);
     // Below level 5, every version treats `Relayed` as `Delivered`.
     AttemptStatus: FIRST(Delivered, Relayed, Deferred, Refused), DOUBTS(InDoubt), FATES(RefusedAsSpam), BLOCKS(Blocked),
         ROUNDS(Stalled, Spared, RefusedForAll), TIMED_REFUSALS(RefusedRecipient);
@@ -214,6 +214,6 @@ fn of_enum<E: TryFrom<i32> + NeedsLevel>(number: impl Into<Option<i32>>) -> u32 
 
 /// A proof is encoded only if it does not follow from the results.
 fn of_proof(proof: Proof, results: &str) -> u32 {
-    let is_implied = proof == wire::implied_proof(proof == Proof::Proven, results);
+    let is_implied = proof == wire::implied_proof(proof == Proof::Authenticated, results);
     if is_implied { FIRST } else { proof.needs() }
 }

@@ -134,7 +134,7 @@ pub(crate) fn end(
     };
     if has(Cause::Expired) || has(Cause::Refused) {
         let is_spam = books.level >= level::ANSWER_LOG
-            && envelope.proof() != Proof::Proven
+            && envelope.proof() != Proof::Authenticated
             && !endings.iter().any(|it| it.how.is_alarm())
             && !mutant("spam-makes-a-digest");
         books.undelivered.messages += 1;

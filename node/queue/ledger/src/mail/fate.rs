@@ -310,7 +310,7 @@ impl fmt::Display for Silence {
 /// Whether the sender gets no notifications. Below level 6, that is every sender who is not authenticated.
 pub(crate) fn is_forged(envelope: &Envelope, level: u32) -> bool {
     match envelope.proof() {
-        Proof::Proven => false,
+        Proof::Authenticated => false,
         Proof::Forged => true,
         Proof::Unknown | Proof::DnsFailed => level < level::FATES || mutant("unknown-is-forged"),
     }

@@ -258,4 +258,4 @@ same_names!(
     Silence, Silence, silence_to, silence_from, "silence":
     NullSender, NotWanted, Forged, Spam, Unreachable, DeliveredBefore
 );
-same_names!(Proof, Proof, proof_to, proof_from, "proof": Proven, Unknown, DnsFailed, Forged);
+same_names!(Proof, Proof, proof_to, proof_from, "proof": Authenticated, Unknown, DnsFailed, Forged);

@@ -133,14 +133,14 @@ pub(crate) fn summary_from(summary: proto::Summary) -> Box<Summary> {
 }
 
 /// The proof that level 5 can store for these results: whether the sender is authenticated, and what the results say.
-pub(crate) fn implied_proof(is_proven: bool, results: &str) -> Proof {
+pub(crate) fn implied_proof(is_authenticated: bool, results: &str) -> Proof {
     let has = |result: &str| {
         results
             .split("; ")
             .any(|it| it.split(' ').next() == Some(result))
     };
-    if is_proven {
-        Proof::Proven
+    if is_authenticated {
+        Proof::Authenticated
     } else if has("spf=temperror") || has("dkim=temperror") {
         Proof::DnsFailed
     } else if has("spf=fail") {
@@ -151,7 +151,7 @@ pub(crate) fn implied_proof(is_proven: bool, results: &str) -> Proof {
 }
 
 fn authentication_to(checked: &Authentication) -> proto::Authentication {
-    let proven = checked.proof == Proof::Proven;
+    let proven = checked.proof == Proof::Authenticated;
     let is_implied = checked.proof == implied_proof(proven, &checked.results);
     proto::Authentication {
         proven,

@@ -23,7 +23,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::Accept {
             envelope: Envelope {
                 authentication: Some(Authentication {
-                    proof: holdfast_mail::Proof::Proven,
+                    proof: holdfast_mail::Proof::Authenticated,
                     results: "mx1.example; spf=pass".to_owned(),
                     spam_status: None,
                     relies_on_spf: false,
@@ -34,7 +34,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::Accept {
             envelope: Envelope {
                 authentication: Some(Authentication {
-                    proof: holdfast_mail::Proof::Proven,
+                    proof: holdfast_mail::Proof::Authenticated,
                     results: String::new(),
                     spam_status: Some("No, score=0.10".to_owned()),
                     relies_on_spf: false,

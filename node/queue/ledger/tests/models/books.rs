@@ -370,7 +370,7 @@ impl World<Books> {
         let to = (0..=self.below(3)).map(|number| format!("{number}@{}", self.pick(&DOMAINS)));
         let to = to.map(|to| address(&to)).collect();
         let proof = self.pick(&[
-            Proof::Proven,
+            Proof::Authenticated,
             Proof::Unknown,
             Proof::DnsFailed,
             Proof::Forged,
@@ -457,7 +457,7 @@ impl World<Books> {
                 .unwrap()
                 .proof();
             if proof == Proof::DnsFailed {
-                let proof = self.pick(&[Proof::Proven, Proof::Unknown, Proof::Forged]);
+                let proof = self.pick(&[Proof::Authenticated, Proof::Unknown, Proof::Forged]);
                 return Command::Recheck {
                     message: pending.about,
                     proof,

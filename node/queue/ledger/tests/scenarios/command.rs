@@ -376,7 +376,7 @@ impl Stage {
 /// The authentication results for a sender with this proof.
 fn proof(word: &str) -> (Proof, &'static str) {
     match word {
-        "proven" => (Proof::Proven, "pass"),
+        "proven" => (Proof::Authenticated, "pass"),
         "unknown" => (Proof::Unknown, "none"),
         "dns-failed" => (Proof::DnsFailed, "temperror"),
         "forged" => (Proof::Forged, "fail"),

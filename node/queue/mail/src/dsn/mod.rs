@@ -127,7 +127,7 @@ pub fn has_address(reverse_path: &ReversePath) -> bool {
 pub fn returns_whole(kind: Kind, original: &Envelope) -> bool {
     kind == Kind::Failed
         && original.ret == Some(Ret::Full)
-        && original.proof() == Proof::Proven
+        && original.proof() == Proof::Authenticated
         && original.body.len <= FULL_BYTES_MAX
         // A header section that is not ASCII can be encoded on its own, a whole message cannot. Nothing guarantees
         // that the servers of an ASCII return address support SMTPUTF8.

@@ -20,7 +20,7 @@ fn each_case_has_its_level_whatever_the_message_claims() {
             proof: if more == "forged" {
                 Proof::Forged
             } else {
-                Proof::Proven
+                Proof::Authenticated
             },
             relies_on_spf: false,
             results: format!("mx.example; {results}"),
@@ -44,8 +44,8 @@ fn each_case_has_its_level_whatever_the_message_claims() {
         );
         let in_a_list = match trust(&envelope, &crate::summary([header.as_bytes()])) {
             _ if !has_one_author(&Header::read(header.as_bytes())) => Level::Warning,
-            Trust::Proven => Level::Good,
-            Trust::Unproven => Level::Unknown,
+            Trust::Authenticated => Level::Good,
+            Trust::Unauthenticated => Level::Unknown,
             Trust::Forged | Trust::Spam => Level::Warning,
         };
         assert_eq!(in_a_list, verdict.level, "{line}");

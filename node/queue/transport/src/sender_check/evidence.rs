@@ -43,7 +43,7 @@ impl Evidence {
     pub(super) fn proof(self) -> Proof {
         let all = [self.spf, self.signature, self.own_server];
         if all.contains(&MethodResult::Yes) {
-            Proof::Proven
+            Proof::Authenticated
         } else if all.contains(&MethodResult::DnsFailed) {
             Proof::DnsFailed
         } else if self.spf == MethodResult::No && self.signature == MethodResult::No {

@@ -126,7 +126,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> SenderVerdict {
     let mut evidence = Evidence::in_results(&results, sender);
     // The null sender is never notified, so its proof is not worth more DNS queries.
     let domain = sender.filter(|_| *reverse_path != ReversePath::Null);
-    if let Some(domain) = domain.filter(|_| evidence.proof() != Proof::Proven) {
+    if let Some(domain) = domain.filter(|_| evidence.proof() != Proof::Authenticated) {
         let deadline = deadline.max(Instant::now() + OWN_SERVER_TIME_MIN);
         evidence.own_server = own_server::ask(resolver, domain, client, deadline).await;
     }
@@ -171,7 +171,7 @@ pub fn check_again<'a>(resolver: &'a Resolver, envelope: &'a Envelope) -> BoxFut
             let spf = check_spf(resolver, client, Some(domain), helo.as_ref(), path).await;
             evidence.spf = MethodResult::of_spf(spf.word());
         }
-        if evidence.proof() != Proof::Proven {
+        if evidence.proof() != Proof::Authenticated {
             let deadline = Instant::now() + TIME_MAX;
             evidence.own_server = own_server::ask(resolver, domain, client, deadline).await;
         }

@@ -97,7 +97,7 @@ impl World {
         let envelope = Envelope {
             reverse_path: ReversePath::Mailbox(address("ann@sender.example")),
             received_at: self.now,
-            authentication: (proof != Proof::Proven).then(|| Authentication {
+            authentication: (proof != Proof::Authenticated).then(|| Authentication {
                 proof,
                 results: "mx.example; spf=fail".to_owned(),
                 spam_status: None,
@@ -195,7 +195,10 @@ impl World {
 
     /// A message that the primary has refused for one recipient, and not yet taken for the other.
     fn half_refused(&mut self) -> MessageId {
-        let id = self.receive(Proof::Proven, &["former@example.org", "sales@example.org"]);
+        let id = self.receive(
+            Proof::Authenticated,
+            &["former@example.org", "sales@example.org"],
+        );
         self.answer(id, 0, AttemptStatus::Refused, "550 5.1.1 user unknown");
         id
     }
@@ -265,7 +268,7 @@ fn in_an_action_a_complete_address_matches_only_itself() {
     ] {
         let mut world = World::at(level::NEWEST);
         for name in names {
-            world.receive(Proof::Proven, &[name]);
+            world.receive(Proof::Authenticated, &[name]);
         }
         assert_eq!(world.list(None, filter.clone()).len(), 3, "a list has all");
         let selection = Selection::Search(filter.clone());
@@ -291,9 +294,12 @@ fn an_action_by_recipient_does_not_end_or_repeat_the_mail_of_others() {
                 keep_delivered_ms: Some(HOUR_MS),
                 ..PolicyChange::default()
             });
-            let alone = world.receive(Proof::Proven, &["ann@example.org"]);
-            let shared = world.receive(Proof::Proven, &["boss@example.org", "ann@example.org"]);
-            let other = world.receive(Proof::Proven, &["boss@example.org"]);
+            let alone = world.receive(Proof::Authenticated, &["ann@example.org"]);
+            let shared = world.receive(
+                Proof::Authenticated,
+                &["boss@example.org", "ann@example.org"],
+            );
+            let other = world.receive(Proof::Authenticated, &["boss@example.org"]);
             if state == State::Delivered {
                 for (id, index) in [(alone, 0), (shared, 0), (shared, 1), (other, 0)] {
                     world.answer(id, index, AttemptStatus::Delivered, "250 ok");
@@ -337,9 +343,9 @@ fn mail_that_a_wrong_primary_has_accepted_can_be_redelivered_for_a_day() {
         (level::WRONG_PRIMARIES - 1, 0, 0, false),
     ] {
         let mut world = World::at(level);
-        let before = world.receive(Proof::Proven, &["ann@example.org"]);
+        let before = world.receive(Proof::Authenticated, &["ann@example.org"]);
         world.answer(before, 0, AttemptStatus::Delivered, "250 ok");
-        let id = world.receive(Proof::Proven, &["ann@example.org"]);
+        let id = world.receive(Proof::Authenticated, &["ann@example.org"]);
         world.apply(holdfast_fixtures::ledger::local_primary(
             domain("example.org"),
             26,
@@ -362,7 +368,7 @@ fn mail_that_a_wrong_primary_has_accepted_can_be_redelivered_for_a_day() {
 fn before_the_upgrade_is_finalized_an_action_leaves_what_it_cannot_change_alone() {
     let mut world = World::at(level::FATES - 1);
     let shared = world.half_refused();
-    let alone = world.receive(Proof::Proven, &["gone@example.org"]);
+    let alone = world.receive(Proof::Authenticated, &["gone@example.org"]);
     world.answer(alone, 0, AttemptStatus::Refused, "550 5.1.1 user unknown");
     let done = world.run(&action(Disposal::Delete, &[State::Refused]), None, all());
     assert_eq!((done.messages, done.needs_upgrade), (1, 1));
@@ -387,7 +393,7 @@ fn before_the_upgrade_is_finalized_an_action_leaves_what_it_cannot_change_alone(
 #[test]
 fn released_lists_and_actions_do_not_touch_finished_mail() {
     let mut world = World::at(level::NEWEST);
-    let id = world.receive(Proof::Proven, &["joe@example.org"]);
+    let id = world.receive(Proof::Authenticated, &["joe@example.org"]);
     world.run(&action(Disposal::Discard, &State::OPEN), None, all());
     assert!(world.list(None, MailFilter::default()).is_empty());
     for word in [
@@ -410,7 +416,7 @@ fn more_mail_than_one_command_takes_is_ended_listed_and_redelivered() {
     let mut world = World::at(level::NEWEST);
     let count = 2 * DISPOSE_MAX + 3;
     let sent: Vec<MessageId> = (0..count)
-        .map(|n| world.receive(Proof::Proven, &[&format!("to{n}@example.org")]))
+        .map(|n| world.receive(Proof::Authenticated, &[&format!("to{n}@example.org")]))
         .collect();
     let before = world.rows();
     let done = world.run(&action(Disposal::Discard, &State::OPEN), None, ids(&sent));
@@ -426,8 +432,8 @@ fn more_mail_than_one_command_takes_is_ended_listed_and_redelivered() {
 #[test]
 fn a_domains_finished_mail_includes_its_hosts_and_no_other_customers() {
     let mut world = World::at(level::NEWEST);
-    let of_host = world.receive(Proof::Proven, &["joe@pc.example.org"]);
-    world.receive(Proof::Proven, &["ann@example.org"]);
+    let of_host = world.receive(Proof::Authenticated, &["joe@pc.example.org"]);
+    world.receive(Proof::Authenticated, &["ann@example.org"]);
     world.run(&action(Disposal::Discard, &State::OPEN), None, all());
     let list = |world: &World, of| world.list(Some(of), in_states(&State::FINISHED));
     assert_eq!(list(&world, "example.org").len(), 2);
@@ -449,8 +455,8 @@ fn delivered_mail_comes_again_only_on_request_and_from_the_given_time_on() {
         keep_delivered_ms: Some(48 * HOUR_MS),
         ..PolicyChange::default()
     });
-    let late = world.receive(Proof::Proven, &["late@example.org"]);
-    let early = world.receive(Proof::Proven, &["early@example.org"]);
+    let late = world.receive(Proof::Authenticated, &["late@example.org"]);
+    let early = world.receive(Proof::Authenticated, &["early@example.org"]);
     world.answer(early, 0, AttemptStatus::Delivered, "250 Ok");
     world.now.0 += HOUR_MS;
     let since = Selection::Search(MailFilter {
@@ -531,7 +537,7 @@ fn a_forged_sender_gets_a_bounce_only_for_a_message_that_is_named() {
 fn mail_in_its_grace_expires_when_the_grace_ends() {
     let mut world = World::at(level::NEWEST);
     let name = domain("example.org");
-    world.receive(Proof::Proven, &["joe@example.org"]);
+    world.receive(Proof::Authenticated, &["joe@example.org"]);
     assert!(!backlog::needs_grace(&world.kv, &name, world.now).unwrap());
     world.now.0 += 48 * HOUR_MS;
     world.set(PolicyChange {
@@ -553,7 +559,7 @@ fn mail_in_its_grace_expires_when_the_grace_ends() {
 fn the_status_counts_all_refused_mail() {
     let mut world = World::at(level::NEWEST);
     for _ in 0..1_103 {
-        let id = world.receive(Proof::Proven, &["gone@example.org"]);
+        let id = world.receive(Proof::Authenticated, &["gone@example.org"]);
         world.answer(id, 0, AttemptStatus::Refused, "550 5.1.1 user unknown");
     }
     let tally = crate::mail_search::tally(&world.kv, &domain("example.org")).unwrap();

@@ -121,7 +121,7 @@ kinds! {
     MAIL_MISSED = "mail_missed", "mail_missed_no_more", "HoldfastMailMissed";
     /// No mail waits any more, but some was not delivered. This comes in place of `mail_drained`.
     MAIL_UNDELIVERED = "mail_undelivered", "", "";
-    /// Bounces to unproven senders wait, because the domain has reached its limit.
+    /// Bounces to unauthenticated senders wait, because the domain has reached its limit.
     BOUNCES_WAIT = "bounces_wait", "bounces_wait_no_more", "";
     /// The queue lifetime was shortened while mail was queued.
     LIFETIME_SHORTENED = "lifetime_shortened", "lifetime_grace_over", "HoldfastLifetimeShortened";

@@ -22,8 +22,8 @@ pub(crate) async fn send(host: usize, history: Shared) {
             continue;
         };
         let (from, proof, to) = match pick(&[0, 0, 0, 0, 0, 1, 2, 3, 4]) {
-            0 => (&regular[..], Proof::Proven, &["ann"][..]),
-            1 => ("joe@proven.example", Proof::Proven, troubled()),
+            0 => (&regular[..], Proof::Authenticated, &["ann"][..]),
+            1 => ("joe@proven.example", Proof::Authenticated, troubled()),
             2 => ("joe@unknown.example", Proof::Unknown, troubled()),
             3 => ("unreachable@unknown.example", Proof::Unknown, troubled()),
             _ => ("joe@forged.example", Proof::Forged, troubled()),

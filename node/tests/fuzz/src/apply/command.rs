@@ -417,7 +417,7 @@ fn policy(choices: &mut Choices<'_>) -> PolicyChange {
 
 fn proof(choices: &mut Choices<'_>) -> Proof {
     [
-        Proof::Proven,
+        Proof::Authenticated,
         Proof::Unknown,
         Proof::DnsFailed,
         Proof::Forged,

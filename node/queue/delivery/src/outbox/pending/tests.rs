@@ -44,7 +44,7 @@ impl Ledger {
             reverse_path: ReversePath::Mailbox(Address::parse(sender, false).unwrap()),
             authentication: Some(Authentication {
                 proof: match spf {
-                    "pass" => Proof::Proven,
+                    "pass" => Proof::Authenticated,
                     "temperror" => Proof::DnsFailed,
                     _ => Proof::Unknown,
                 },

@@ -214,7 +214,7 @@ fn sender(from: &ReversePath, proof: Proof) -> Option<u32> {
         return None;
     };
     match proof {
-        Proof::Proven => address.domain().map(|domain| hash(domain.as_str())),
+        Proof::Authenticated => address.domain().map(|domain| hash(domain.as_str())),
         Proof::Unknown | Proof::DnsFailed => Some(hash(address.as_str())),
         Proof::Forged => None,
     }
@@ -243,7 +243,7 @@ mod tests {
         let (from, to) = text.split_once(' ').unwrap();
         let address = |text: &str| Address::parse(text, false).unwrap();
         let proof = if from.starts_with('!') {
-            Proof::Proven
+            Proof::Authenticated
         } else {
             Proof::Unknown
         };

@@ -69,7 +69,7 @@ pub(crate) fn add(
     }
     pending.version = tx.seq.0;
     pending.not_before_ms = pending.not_before_ms.max(not_before.0);
-    if before == 0 && books.has_fates() && envelope.proof() != Proof::Proven {
+    if before == 0 && books.has_fates() && envelope.proof() != Proof::Authenticated {
         let hour = not_before.0 / HOUR_MS;
         let key = tables::notified(hour, envelope.reverse_path.as_str());
         let mut notified: proto::NotifiedRow = row::get(tx.kv, &key)?.unwrap_or_default();
@@ -128,7 +128,7 @@ pub(crate) fn add_delayed(
 pub(crate) fn is_unproven(envelope: &Envelope) -> bool {
     let is_checked = (envelope.authentication.as_ref()).is_some_and(|it| !it.results.is_empty());
     let is_stranger = envelope.account.is_none() && envelope.client.parse().is_ok_and(is_public);
-    envelope.proof() != Proof::Proven || is_stranger && !is_checked
+    envelope.proof() != Proof::Authenticated || is_stranger && !is_checked
 }
 
 /// Returns `550 5.1.1` for `550 5.1.1 No such user`.

@@ -4,7 +4,7 @@ use holdfast_mail::dsn::{Kind, Why};
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-pub use super::receivers::{bounce_answers, proven_original, refused_bounces};
+pub use super::receivers::{authenticated_original, bounce_answers, refused_bounces};
 use crate::query::time;
 use crate::row::unreadable;
 use crate::{KvError, KvRead, Seq, row, tables, wire};

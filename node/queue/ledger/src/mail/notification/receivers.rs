@@ -50,7 +50,7 @@ pub fn bounce_answers(kv: &dyn KvRead, now: Timestamp) -> Result<Vec<BounceAnswe
 }
 
 /// The message that a queued bounce is about, if it is still kept and its sender is authenticated.
-pub fn proven_original(kv: &dyn KvRead, bounce: Seq) -> Result<Option<Envelope>, KvError> {
+pub fn authenticated_original(kv: &dyn KvRead, bounce: Seq) -> Result<Option<Envelope>, KvError> {
     let key = tables::report(bounce);
     let report: ReportRow = row::get(kv, &key)?.unwrap_or_default();
     let Some(about) = report.about.first() else {

@@ -87,7 +87,7 @@ impl AnswerLog {
         }
         let has_waited =
             envelope.received_at <= at.returned_at || has_waited_long(envelope, answer);
-        let Some(domain) = envelope.proven_domain() else {
+        let Some(domain) = envelope.authenticated_domain() else {
             return;
         };
         if !(at.is_first_mx || has_waited) {

@@ -186,14 +186,14 @@ impl<M: AnswerMemory> RefusalJudge<M> {
             rows.end(answer, how);
             return Ok(());
         }
-        let is_proven =
+        let is_authenticated =
             !pending_dsn::is_unproven(&rows.envelope) || mutant("unproven-sender-is-told");
         let refused_for = now.since(case.first_refused_at);
         let is_of_recipient = matches!(
             verdict,
             AttemptStatus::RefusedForAll | AttemptStatus::RefusedRecipient
         );
-        let tells_sender = is_proven
+        let tells_sender = is_authenticated
             && is_of_recipient
             && refused_for >= NOTICE_AFTER
             && !mutant("typo-is-not-told");

@@ -73,7 +73,7 @@ impl RealMail<'_> {
         };
         // Forwarding breaks SPF only for a sender whose SPF passed here. A 4xx says that the sender's DNS has failed.
         let is_about_sender = about == Subject::Us(Demand::SenderPolicy)
-            && (envelope.proof() != Proof::Proven || reply.starts_with('4'))
+            && (envelope.proof() != Proof::Authenticated || reply.starts_with('4'))
             || self.is_about_client(about, row, envelope)?;
         Ok(match DeferralCause::classify(reply) {
             _ if is_about_sender => Holdup::Deferred(DeferralCause::Sender),

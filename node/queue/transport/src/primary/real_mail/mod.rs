@@ -140,7 +140,7 @@ impl<'a> RealMail<'a> {
             || envelope.is_submitted()
             || envelope.is_from_a_node()
             || row.is_redelivered;
-        let is_real = is_own || is_expected && envelope.proof() == Proof::Proven;
+        let is_real = is_own || is_expected && envelope.proof() == Proof::Authenticated;
         Ok(Some(WaitingMessage {
             holdup: self.holdup(&row, &envelope, is_real)?,
             is_real,

@@ -40,7 +40,7 @@ impl RealMail<'_> {
                 && let Some(envelope) = query::envelope(self.view, row.message)?
                 && envelope.relies_on_spf()
             {
-                senders.extend(envelope.proven_domain().cloned());
+                senders.extend(envelope.authenticated_domain().cloned());
                 refused.push(row);
             }
         }

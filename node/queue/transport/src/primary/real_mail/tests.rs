@@ -94,7 +94,7 @@ impl Customer {
         let checked = Authentication {
             proof: match senders {
                 Some("unproven") => Proof::Unknown,
-                _ => Proof::Proven,
+                _ => Proof::Authenticated,
             },
             results: "n1.example; spf=checked".to_owned(),
             spam_status: None,
@@ -152,7 +152,7 @@ impl Customer {
 }
 
 #[test]
-fn a_server_refuses_real_mail_if_it_refuses_most_proven_senders_where_real_mail_flows() {
+fn a_server_refuses_real_mail_if_it_refuses_most_authenticated_senders_where_real_mail_flows() {
     // The numbers of refused and of accepted sender domains.
     let cases = [
         // A backup MX, while its server is up or after a restart.

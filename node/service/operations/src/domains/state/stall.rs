@@ -99,17 +99,19 @@ pub(crate) fn is_outage(
 
 /// Whether the message may show a stall. A healthy server keeps the others waiting too.
 fn is_witness(real_mail: &RealMail<'_>, mail: &WaitingMessage, now: Timestamp) -> bool {
-    let is_proven = mail.envelope.proven_domain().is_some();
+    let is_authenticated = mail.envelope.authenticated_domain().is_some();
     let may_show_it = match mail.holdup {
         Holdup::Untried | Holdup::Server => true,
         Holdup::Refused => false,
         // Old mail may be greylisted when its mailbox is back.
         _ if mail.row.was_refused || real_mail.is_overtaken(&mail.row) => false,
-        Holdup::Deferred(cause) if cause.is_about_a_mailbox() => is_proven && mail.is_real,
+        Holdup::Deferred(cause) if cause.is_about_a_mailbox() => is_authenticated && mail.is_real,
         // A server whose resolver has failed says of every sender that its domain does not exist.
-        Holdup::Deferred(DeferralCause::Sender) => is_proven || mutant("unproven-senders-stall"),
+        Holdup::Deferred(DeferralCause::Sender) => {
+            is_authenticated || mutant("unproven-senders-stall")
+        }
         // A domain that checks no senders must hear of a dead filter too.
-        Holdup::Deferred(_) | Holdup::Nodes => mail.envelope.proof() == Proof::Proven,
+        Holdup::Deferred(_) | Holdup::Nodes => mail.envelope.proof() == Proof::Authenticated,
     };
     may_show_it && now.since(mail.row.message.at()) >= STALLED_AFTER
 }

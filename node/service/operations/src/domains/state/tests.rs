@@ -468,7 +468,7 @@ pub(crate) fn answer(ledger: &mut TestState, from: &str, to: &str, reply: &str) 
     )));
     envelope.authentication = Some(Authentication {
         proof: if from.starts_with('!') {
-            Proof::Proven
+            Proof::Authenticated
         } else {
             Proof::Unknown
         },

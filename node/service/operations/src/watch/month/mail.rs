@@ -43,7 +43,7 @@ impl Letter {
             kind: Kind::Real,
             proof: match dice.below(5) {
                 0 => Proof::Unknown,
-                _ => Proof::Proven,
+                _ => Proof::Authenticated,
             },
             from: format!("info@firm{}.example", dice.below(100)),
             mailbox: Some(dice.below(mailboxes)),
@@ -53,7 +53,7 @@ impl Letter {
     pub(super) fn typo(dice: &mut Dice) -> Self {
         Self {
             kind: Kind::Typo,
-            proof: Proof::Proven,
+            proof: Proof::Authenticated,
             mailbox: None,
             ..Self::real(dice, true)
         }
@@ -63,7 +63,7 @@ impl Letter {
     pub(super) fn spam(dice: &mut Dice) -> Self {
         let mailbox = (dice.below(2) == 0).then(|| dice.below(MAILBOXES));
         let (kind, proof) = match dice.below(8) {
-            0..3 => (Kind::Spam, Proof::Proven),
+            0..3 => (Kind::Spam, Proof::Authenticated),
             3..5 => (Kind::Spam, Proof::Forged),
             5 => (Kind::SpamOfNoDomain, Proof::Unknown),
             _ => (Kind::Spam, Proof::Unknown),

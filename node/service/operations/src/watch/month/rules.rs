@@ -29,7 +29,7 @@ use crate::notices::event_type;
 const NOTICES_AFTER_HOURS: u32 = 2;
 
 /// From so many authenticated senders on, a backlog of refused spam looks like one that a broken server refuses.
-const PROVEN_SPAM_LOOKS_REAL: usize = 5;
+const AUTHENTICATED_SPAM_LOOKS_REAL: usize = 5;
 
 struct Tracked {
     letter: Letter,
@@ -48,7 +48,7 @@ struct Episode {
     trouble: Trouble,
     /// The words of the states, and the types of the notices.
     alarms: BTreeSet<&'static str>,
-    proven_spam: usize,
+    authenticated_spam: usize,
     is_stalled: bool,
     back_at: Timestamp,
     fixed_at: Option<Timestamp>,
@@ -88,7 +88,8 @@ impl Rules {
         if let Some(episode) = &mut self.episode {
             let trouble = episode.trouble;
             let is_only_spam = is_in_outage && trouble == Trouble::OnlySpamWaits;
-            episode.proven_spam += usize::from(is_only_spam && letter.proof == Proof::Proven);
+            episode.authenticated_spam +=
+                usize::from(is_only_spam && letter.proof == Proof::Authenticated);
             may_be_kept |= is_only_spam || trouble.refuses_real_mail();
             may_bounce =
                 !is_in_outage && trouble.refuses_real_mail() && !episode.alarms.contains("refused");
@@ -144,13 +145,13 @@ impl Rules {
             mail.may_bounce |= matches!(trouble, Trouble::BrokenFilter | Trouble::UsersVanish);
             mail.may_be_kept |= trouble.refuses_real_mail() || trouble == Trouble::OnlySpamWaits;
         }
-        let is_recent_and_proven = |(id, mail): &(&MessageId, &Tracked)| {
-            now.since(id.at()) <= HOUR && mail.letter.proof == Proof::Proven
+        let is_recent_and_authenticated = |(id, mail): &(&MessageId, &Tracked)| {
+            now.since(id.at()) <= HOUR && mail.letter.proof == Proof::Authenticated
         };
         self.episode = Some(Episode {
             trouble,
             alarms: BTreeSet::new(),
-            proven_spam: self.open.iter().filter(is_recent_and_proven).count(),
+            authenticated_spam: self.open.iter().filter(is_recent_and_authenticated).count(),
             is_stalled: trouble == Trouble::DiskFull,
             back_at: now,
             fixed_at: None,
@@ -161,7 +162,7 @@ impl Rules {
         let episode = self.episode.as_mut().unwrap();
         episode.back_at = now;
         if episode.trouble == Trouble::OnlySpamWaits
-            && episode.proven_spam >= PROVEN_SPAM_LOOKS_REAL
+            && episode.authenticated_spam >= AUTHENTICATED_SPAM_LOOKS_REAL
         {
             self.spam_looks_real_until = now.plus(HOUR * (6 * 24 + 1));
         }
@@ -188,7 +189,7 @@ impl Rules {
     }
 
     pub(super) fn seen(&mut self, ledger: &TestState, state: &DomainState) {
-        let expired = self.proven_in_stall(ledger, HOUR * 120);
+        let expired = self.authenticated_in_stall(ledger, HOUR * 120);
         self.expired_in_stalls.extend(expired);
         for problem in &state.problems {
             match problem.kind {
@@ -251,7 +252,7 @@ impl Rules {
                 self.breach(rule, ledger, how);
             }
             self.is_digest_due |=
-                !is_kept && !mail.is_delivered() && mail.letter.proof == Proof::Proven;
+                !is_kept && !mail.is_delivered() && mail.letter.proof == Proof::Authenticated;
             self.open.extend(is_kept.then_some((id, mail)));
         }
     }
@@ -271,13 +272,15 @@ impl Rules {
 
     /// Authenticated spam of an earlier backlog counts as real mail. So it raises alarms if its last day falls into a
     /// stall.
-    fn proven_in_stall(&self, ledger: &TestState, age_min: Duration) -> Vec<MessageId> {
+    fn authenticated_in_stall(&self, ledger: &TestState, age_min: Duration) -> Vec<MessageId> {
         let is_stall = self
             .episode
             .as_ref()
             .is_some_and(|it| it.trouble == Trouble::DiskFull);
         let old = self.open.iter().filter(|(id, mail)| {
-            is_stall && mail.letter.proof == Proof::Proven && ledger.now.since(id.at()) >= age_min
+            is_stall
+                && mail.letter.proof == Proof::Authenticated
+                && ledger.now.since(id.at()) >= age_min
         });
         old.map(|(id, _)| *id).collect()
     }
@@ -287,7 +290,7 @@ impl Rules {
             ledger.now < self.spam_looks_real_until && matches!(word, "refused" | "server.refuses");
         has_cause |= word == "waiting" && ledger.now.since(self.restarted_at) < MINUTE * 5;
         has_cause |= matches!(word, "expiring" | "mail.expiring")
-            && !self.proven_in_stall(ledger, HOUR * 96).is_empty();
+            && !self.authenticated_in_stall(ledger, HOUR * 96).is_empty();
         let mut trouble = None;
         if let Some(episode) = &mut self.episode {
             episode.alarms.insert(word);
@@ -322,7 +325,7 @@ impl Tracked {
     ) -> Option<&'static str> {
         let age = |since: Option<Timestamp>| ledger.now.since(since.unwrap_or(ledger.now));
         let has = |kind| query::pending_dsn(&ledger.kv, id, kind).unwrap().is_some();
-        let is_proven = self.letter.proof == Proof::Proven;
+        let is_proven = self.letter.proof == Proof::Authenticated;
         let is_late = match self.letter.kind {
             _ if self.may_be_kept => false,
             // Mail for a lost mailbox is tried last a day after the return.

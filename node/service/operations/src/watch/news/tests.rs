@@ -339,20 +339,20 @@ fn deferring(reply: &str, proof: Proof, mailboxes: u64) -> Leader {
 fn a_server_that_takes_no_mail_is_in_an_outage_but_not_for_spam_or_full_mailboxes() {
     const FULL_DISK: &str = "452 4.3.1 Insufficient system storage";
     for (reply, proof, mailboxes, is_outage) in [
-        (FULL_DISK, Proof::Proven, 4, true),
+        (FULL_DISK, Proof::Authenticated, 4, true),
         (
             "451 4.7.1 Service unavailable - try again later",
-            Proof::Proven,
+            Proof::Authenticated,
             2,
             true,
         ),
-        ("451 nicht jetzt", Proof::Proven, 4, true),
+        ("451 nicht jetzt", Proof::Authenticated, 4, true),
         ("451 nicht jetzt", Proof::Unknown, 4, false),
         (FULL_DISK, Proof::Unknown, 4, true),
         (FULL_DISK, Proof::Forged, 4, false),
-        (FULL_DISK, Proof::Proven, 1, false),
+        (FULL_DISK, Proof::Authenticated, 1, false),
         ("451 4.7.1 not now", Proof::Forged, 4, false),
-        ("452 4.2.2 Mailbox full", Proof::Proven, 4, false),
+        ("452 4.2.2 Mailbox full", Proof::Authenticated, 4, false),
         (
             "450 4.1.8 Sender address rejected: Domain not found",
             Proof::Unknown,
@@ -372,7 +372,11 @@ fn a_server_that_takes_no_mail_is_in_an_outage_but_not_for_spam_or_full_mailboxe
 
 #[test]
 fn a_stall_ends_with_accepted_mail_and_not_with_a_greeting() {
-    let mut leader = deferring("452 4.3.1 Insufficient system storage", Proof::Proven, 4);
+    let mut leader = deferring(
+        "452 4.3.1 Insufficient system storage",
+        Proof::Authenticated,
+        4,
+    );
     assert_eq!(leader.minutes(50), "delivery.stalled server.down");
     assert_eq!(leader.server(false).server(true).minutes(60), "");
     assert_eq!(query::is_away(&leader.ledger.kv, &domain(NAME)), Ok(true));
@@ -385,7 +389,7 @@ fn a_stall_ends_with_accepted_mail_and_not_with_a_greeting() {
 #[test]
 fn a_server_that_takes_no_mail_raises_its_alarms_although_it_flaps() {
     for every in [1, 4, 7, 14] {
-        let mut leader = deferring("451 4.3.2 Internal server error", Proof::Proven, 4);
+        let mut leader = deferring("451 4.3.2 Internal server error", Proof::Authenticated, 4);
         let events = Vec::from_iter((0..55).map(|minute| {
             if minute % every == 0 {
                 leader.server(false).server(true);
@@ -399,7 +403,7 @@ fn a_server_that_takes_no_mail_raises_its_alarms_although_it_flaps() {
 
 #[test]
 fn a_stall_gets_its_notice_although_each_second_survey_finds_the_server_down() {
-    let mut leader = deferring("451 4.3.2 Internal server error", Proof::Proven, 4);
+    let mut leader = deferring("451 4.3.2 Internal server error", Proof::Authenticated, 4);
     leader.minutes(14);
     let events = (0..5).map(|minute| leader.server(minute % 2 == 0).minutes(1));
     assert_eq!(String::from_iter(events), "delivery.stalled");

@@ -299,7 +299,7 @@ impl Backup {
 
 fn envelope_of(post: &Post, id: MessageId) -> Envelope {
     let proof = match post.author {
-        Author::Firm | Author::CutOff => Proof::Proven,
+        Author::Firm | Author::CutOff => Proof::Authenticated,
         Author::Daemon | Author::Spammer => Proof::Unknown,
         Author::Forger { .. } => Proof::Forged,
     };
