@@ -319,7 +319,12 @@ pub(crate) fn is_catch_all(title: &str) -> bool {
 
 /// Whether `@shop.example` under this title is a catch-all, and not only the name of the domain.
 pub(crate) fn may_have_everyone(title: &str) -> bool {
-    !is_target(title) && !has_part(title, "domain suffix realm filter query search") && title != "q"
+    let is_of_names = title.is_empty()
+        || is_catch_all(title)
+        || is_of_aliases(title)
+        || is_of_own_address(title)
+        || is_among(title, "addresses emails mailboxes recipients users");
+    is_of_names && !has_part(title, "domain suffix")
 }
 
 fn is_target(title: &str) -> bool {

@@ -35,7 +35,7 @@ pub(crate) enum Access {
         /// and access
         #[arg(long, value_parser = ["viewer", "operator", "admin"])]
         role: String,
-        /// The identity file to write; it must not exist yet
+        /// The identity file to write, which must not exist yet; - for standard output
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
         /// How long the file is valid, a year at most
@@ -104,11 +104,16 @@ async fn grant(
             .fix("name a file that does not exist yet with --out")
     };
     // Create the file first: a grant whose identity file cannot be written would be useless.
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(out)
+    let create = || {
+        OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(out)
+    };
+    let file = (out != Path::new("-"))
+        .then(create)
+        .transpose()
         .map_err(unwritten)?;
     let granted = async {
         let (key, request) = authority::request().map_err(|error| Failure::new(&failed, error))?;
@@ -125,7 +130,7 @@ async fn grant(
         Ok(granted) => granted,
         Err(failure) => {
             // Remove the file, which is still empty.
-            let _gone = fs::remove_file(out);
+            let _gone = file.map(|_| fs::remove_file(out));
             return Err(failure);
         }
     };
@@ -133,6 +138,10 @@ async fn grant(
         certificate: reply.certificate.to_vec(),
         key,
         authority: reply.ca_certificate.to_vec(),
+    };
+    let Some(mut file) = file else {
+        eprintln!("{name} has access as {role}. Handle this output like a password.");
+        return output.line(identity.to_pem().trim_end());
     };
     file.write_all(identity.to_pem().as_bytes())
         .and_then(|()| file.sync_all())

@@ -195,12 +195,12 @@ impl Activity {
     }
 
     /// Returns the domains' next delivery attempts, the earliest first. A failure no longer counts once any node has
-    /// delivered mail of its domain.
-    fn next_tries(&self, last_delivery: impl Fn(&Domain) -> Option<Timestamp>) -> Vec<wire::Try> {
+    /// delivered mail of its domain, or has seen its primary return.
+    fn next_tries(&self, last_success: impl Fn(&Domain) -> Option<Timestamp>) -> Vec<wire::Try> {
         let mut tries = Vec::from_iter(self.tries.lock().clone());
         tries.sort_by_key(|(_, tried)| tried.next);
         let current = tries.into_iter().filter_map(|(domain, mut tried)| {
-            if tried.failed > 0 && last_delivery(&domain) > Some(tried.failed_at) {
+            if tried.failed > 0 && last_success(&domain) > Some(tried.failed_at) {
                 tried = Attempts {
                     next: Some(tried.next?),
                     ..Attempts::default()
@@ -234,7 +234,11 @@ impl Activity {
         status.port_25_reached_ms = self.reached_ms.load(Ordering::Relaxed);
         status.blocked = self.blocked.list();
         if asked.with_tries {
-            status.tries = self.next_tries(|domain| Some(query::health(view, domain).ok()?.last));
+            status.tries = self.next_tries(|domain| {
+                let delivered = query::health(view, domain).ok().map(|it| it.last);
+                let reach = query::reach(view, domain).ok().flatten();
+                delivered.max(reach.filter(|it| it.down.is_none()).map(|it| it.since))
+            });
             let of = |(domain, (messages, last)): (&Domain, &(u64, Timestamp))| wire::Returned {
                 domain: domain.to_string(),
                 messages: *messages,

@@ -23,6 +23,9 @@ const RANK_DELAY: Duration = Duration::from_secs(60);
 /// A node of any rank checks them within that time.
 const NEWS_FOR: Duration = Duration::from_secs(5 * 60);
 
+/// A result can be recorded this long after the server was asked. So it may be older than news that was recorded first.
+const RESULT_DELAY_MAX: Duration = Duration::from_secs(30);
+
 /// One session with a server, for all its domains that are due.
 #[derive(Debug)]
 pub(super) struct Check {
@@ -141,7 +144,10 @@ impl ServerChanges {
             return Ok(None);
         }
         let at = first_host(view, record)?.and_then(|host| opposite.get(&host).copied());
-        Ok(at.filter(|at| *at > last.at))
+        let mut times = at
+            .into_iter()
+            .flat_map(|at| [at, at.plus(RESULT_DELAY_MAX)]);
+        Ok(times.find(|at| *at > last.at))
     }
 }
 
@@ -257,6 +263,23 @@ mod tests {
             state.observe("b.test", of_b);
             assert!(due_next(&mut state).is_empty(), "{of_a} {of_b}");
         }
+    }
+
+    #[test]
+    fn a_failure_that_is_recorded_just_after_the_return_of_the_server_is_checked_once_more() {
+        let mut state = TestState::at_level(level::NEWEST);
+        for name in ["a.test", "b.test"] {
+            state.add(name);
+            state.observe(name, false);
+        }
+        for (name, is_up) in [("a.test", true), ("b.test", false)] {
+            state.pass(Duration::from_secs(1));
+            state.observe(name, is_up);
+        }
+        state.pass(RESULT_DELAY_MAX);
+        assert_eq!(due_next(&mut state), ["b.test"]);
+        state.observe("b.test", false);
+        assert!(due_next(&mut state).is_empty());
     }
 
     #[test]

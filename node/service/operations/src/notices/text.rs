@@ -220,8 +220,8 @@ fn paragraphs(event: &Event) -> Vec<String> {
         ),
         EventKind::ListOutdated => format!("The list was last updated at {from}."),
         EventKind::FeedSilent => format!(
-            "The feed has not run since {from}. Its new domains, and new mailboxes of {name} and its other domains, have \
-             no backup. {}.",
+            "The feed has not run since {from}. Domains and mailboxes that the server has got since then have no \
+             backup. {}.",
             FeedGap::Silent { is_announced: true }.advice(&event.reason, &name)
         ),
         EventKind::Protected => "Mail is kept safe again while the mail server is down.".to_owned(),
