@@ -125,6 +125,7 @@ const PURE: &[(&str, &[&str])] = &[
             "holdfast-mail",
             "base64",
             "calamine",
+            "csv",
             "encoding_rs",
             "icu_normalizer",
             "jiff",

@@ -22,6 +22,7 @@ const FOREIGN: &[&str] = &[
     "unknown field ",
     "blob_file_number: ",
     // Answers of servers, and syntax.
+    "Fatal error",
     " spf ",
     " of ",
     " tests=",

@@ -17,7 +17,6 @@ mod accounts;
 mod addresses;
 mod aliases;
 mod columns;
-pub mod csv;
 mod difference;
 pub mod directory;
 pub mod feed;
@@ -47,6 +46,7 @@ use names::{Bare, Named};
 use paging::signs::Signs;
 pub use recipient::{NotARecipient, recipient};
 use records::Record;
+pub use table::csv;
 pub use text::{clean, is_invisible};
 use wanted::Wanted;
 

@@ -272,6 +272,7 @@ mod tests {
             state.add(name);
             state.observe(name, false);
         }
+        state.pass(RESULT_DELAY_MAX);
         for (name, is_up) in [("a.test", true), ("b.test", false)] {
             state.pass(Duration::from_secs(1));
             state.observe(name, is_up);

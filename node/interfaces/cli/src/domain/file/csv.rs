@@ -60,7 +60,7 @@ pub(super) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
         .unwrap_or_else(|| separator_of(text.lines().nth(at).unwrap_or_default()));
     let records = csv::rows(&text, separator);
     if let Some(row) = records.iter().find(|it| it.has_stray_quote) {
-        let text = "a quote (\") is not closed, or text follows the closing quote";
+        let text = "the quote (\") is not closed, or text follows the closing quote";
         return Err(vec![Mistake::new(row.line, text)]);
     }
     let mut records = records.into_iter().filter(|row| !is_blank(row));

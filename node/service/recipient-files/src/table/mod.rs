@@ -1,7 +1,8 @@
 //! Tables with a row of titles, and the names without a domain in them: `local_part,domain`, and Kerio's export.
 
+pub mod csv;
+
 use crate::columns::{self, Cell, Survey, title};
-use crate::csv;
 use crate::names::Bare;
 use crate::records::Record;
 use crate::wanted::Wanted;
