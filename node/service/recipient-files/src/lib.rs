@@ -163,7 +163,8 @@ pub fn decoded(file: &[u8]) -> Result<String, Unusable> {
     }
     let (text, ..) = encoding_rs::UTF_8.decode(file);
     // UTF-16 without its mark is valid UTF-8, with a NUL beside each letter.
-    if let Some(at) = text.trim_end_matches('\0').find('\0') {
+    let is_between_nuls = |bytes: &[u8]| matches!(bytes, [0, 1..=255, 0]);
+    if let Some(at) = text.as_bytes().windows(3).position(is_between_nuls) {
         let line = records::lines(&text[..at]).count();
         return Err(Unusable::NotUtf8 { line });
     }

@@ -74,6 +74,7 @@ fn bytes_that_do_not_decode_matter_only_in_what_would_be_stored() {
     ] {
         assert_eq!(Feed::read(&old(text)).err(), not_utf8(2), "{text}");
     }
+    assert!(read(b"A\0B,ann@shop.example", &domain()).is_ok());
     let without_mark = saved("ann\nbob", "UTF-16LE").unwrap();
     assert_eq!(read(&without_mark, &domain()).err(), not_utf8(1));
 }

@@ -1,7 +1,7 @@
 //! Whether a primary refuses honest mail because the nodes forward it.
 //!
 //! A message that passes an enforcing DMARC policy by SPF alone fails it at a primary that does not exempt the nodes.
-//! Many filters then give no reason. But they refuse all such mail, whoever sent it.
+//! Many filters then give no reason. But they refuse all such mail, from any sender.
 
 use std::collections::BTreeSet;
 
