@@ -14,10 +14,22 @@ const providers = new Map();
 let quirk;
 let lastTokens;
 
+// A provider's own store would forget the sign-in during which its key changes.
+const stored = new Map();
+const adapter = (model) => ({
+  upsert: async (id, value) => void stored.set(`${model} ${id}`, value),
+  find: async (id) => stored.get(`${model} ${id}`),
+  findByUid: async (uid) => stored.values().find((it) => it.kind === model && it.uid === uid),
+  consume: async (id) => void (stored.get(`${model} ${id}`).consumed = Math.floor(Date.now() / 1000)),
+  destroy: async (id) => void stored.delete(`${model} ${id}`),
+  revokeByGrantId: async (grantId) => stored.forEach((it, key) => it.grantId === grantId && stored.delete(key)),
+});
+
 // Each call makes a new key, and withdraws the former one.
 function startProvider(tenant) {
   const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
   const provider = new Provider(`${origin}/${tenant}`, {
+    adapter,
     clients: [{ client_id: client, client_secret: secret, redirect_uris: [tenants[tenant]] }],
     jwks: { keys: [{ ...privateKey.export({ format: 'jwk' }), kid: randomUUID() }] },
     cookies: { keys: [secret] },

@@ -21,6 +21,7 @@ pub(super) fn restart_with_a_test_clock(servers: &[Server]) {
 
 /// `mailbox` also gets the mail of example.net.
 pub(super) fn close_each_port(servers: &[Server], mailbox: &Mailbox) {
+    only_a_client_from_outside_ends_the_advice(servers);
     the_check_of_port_25_leaves_no_trace(&servers[ANY]);
     only_old_connections_work(servers);
     outgoing_port_25_is_blocked(servers);
@@ -45,6 +46,17 @@ fn inbound_findings(server: &Server) -> Vec<String> {
 fn assert_all_begin(findings: &[String], count: usize, start: &str) {
     let is_right = findings.len() == count && findings.iter().all(|it| it.starts_with(start));
     assert!(is_right, "{findings:#?}");
+}
+
+fn only_a_client_from_outside_ends_the_advice(servers: &[Server]) {
+    let findings = inbound_findings(&servers[ANY]);
+    let is_advised =
+        |line: &String| line.starts_with("advice") && line.contains("only nodes have tested");
+    assert!(findings.iter().any(is_advised), "{findings:#?}");
+    for number in 1..=servers.len() {
+        let advised = format!("swaks --server mx{number}.holdfast.example --quit-after banner");
+        assert!(run_outside(DNS, &advised).status.success());
+    }
 }
 
 fn the_check_of_port_25_leaves_no_trace(server: &Server) {

@@ -1,5 +1,7 @@
 //! Faults of a cluster that was ready, and what `holdfast doctor --cluster` says about each.
 
+use std::net::TcpStream;
+
 use holdfast_cluster_tests::harness::wait_without_failing;
 use serde_json::Value;
 
@@ -167,6 +169,15 @@ pub(super) fn wait_until_named(world: &World, verdict: &str, subjects: &[&str], 
 
 pub(super) fn wait_until_all_is_good(world: &World) {
     ask_until(world, "that all is good", |findings| {
+        // As the advice says, a client that is no node tries port 25. A node forgets that when it restarts.
+        if findings
+            .iter()
+            .any(|it| it["subject"] == "inbound" && it["verdict"] == "advice")
+        {
+            for server in &world.servers {
+                let _may_be_restarting = TcpStream::connect((server.address(), 25));
+            }
+        }
         let is_checked = |fault: &Fault| findings.iter().any(|it| it["subject"] == fault.subject);
         FAULTS.iter().all(is_checked) && findings.iter().all(|it| it["verdict"] == "good")
     });
