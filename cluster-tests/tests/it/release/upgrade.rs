@@ -269,7 +269,7 @@ fn change_much(run: &Run, by: &str, round: usize) {
     // Some rows stay, and some are deleted.
     if round.is_multiple_of(2) {
         sandbox.must(by, &["account", "remove", account]);
-        sandbox.must(by, &["domain", "remove", domain]);
+        sandbox.must(by, &["domain", "remove", domain, "--yes"]);
     }
 }
 
