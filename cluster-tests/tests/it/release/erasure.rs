@@ -55,7 +55,7 @@ fn come_and_go(sandbox: &Sandbox, node: &str, customer: &str) -> Vec<String> {
         250
     );
     run("mail discard --domain NAME.test --queued --yes");
-    run("domain remove NAME.test");
+    run("domain remove NAME.test --yes");
     audit(sandbox, node, customer)
 }
 
