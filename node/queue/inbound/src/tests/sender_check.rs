@@ -117,6 +117,14 @@ async fn check_senders(wait_max: Duration) {
     };
     // `l=` counts the canonical body, which is shorter here than the one that is sent.
     let with_length_and_blanks = with_length.replace("\nh i", "\nh     i");
+    // These tags ask for further look-ups, which the node does not make.
+    let with_third_party = {
+        let key = Ed25519Key::from_pkcs8_der(&secret).unwrap();
+        let signer = DkimSigner::from_key(key).domain("a.example").selector("s");
+        let signer = signer.headers(["From"]).atps("a.example").reporting(true);
+        signer.sign(unsigned.as_bytes()).unwrap().to_header() + &unsigned
+    };
+    let changed_with_reporting = format!("{with_third_party}a footer\r\n");
     let of_a_part = format!("{with_length}a footer\r\n");
     let beside_silent = signature
         .to_header()
@@ -212,6 +220,8 @@ async fn check_senders(wait_max: Duration) {
             &with_length_and_blanks,
             "authenticated",
         ),
+        (refuse, foreign, ann, &with_third_party, "authenticated"),
+        (mark, foreign, ann, &changed_with_reporting, "forged"),
         (refuse, foreign, ann, &of_a_part, "unknown"),
         (refuse, foreign, ann, &repaired, "451 4.7.5"),
         // A name whose DNS is silent spoils no other check.
