@@ -96,6 +96,23 @@ fn an_answer_is_whole_only_if_it_is_bare_or_its_known_paging_has_ended() {
 }
 
 #[test]
+fn a_page_whose_people_have_no_address_is_no_error() {
+    for pages in [
+        [
+            r#"{"value": [{"mail": "ann@shop.example"}], "@odata.nextLink": "?at=2"}"#,
+            r#"{"value": [{"id": "7", "title": "Scanner"}]}"#,
+        ],
+        [
+            r#"x-next-page: 2 ~ [{"mail": "ann@shop.example"}]"#,
+            r#"[{"id": "7", "mail": null}]"#,
+        ],
+    ] {
+        let list = fetch(|asked| pages[usize::from(asked.is_some())].to_owned()).unwrap();
+        assert_eq!((list.names.len(), list.gap), (1, None), "{pages:?}");
+    }
+}
+
+#[test]
 fn a_damaged_answer_is_read_or_refused() {
     let words: [&[u8]; 9] = [
         b"\"",

@@ -49,6 +49,11 @@ impl<'a> Outline<'a> {
         keys.max_by_key(size).cloned()
     }
 
+    /// Whether a record has an address, or a field for one that is empty.
+    pub(crate) fn has_mailbox_records(&self) -> bool {
+        self.lists.values().flatten().any(|it| is_record(*it))
+    }
+
     pub(crate) fn tally(&self, key: &str) -> Option<Tally> {
         let mut tally = Tally::default();
         for record in self.lists.get(key)? {

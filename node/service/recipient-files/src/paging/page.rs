@@ -117,8 +117,11 @@ impl Page {
             return Err(NoList::Error);
         }
         // A later page that is an error must not pass for the empty page after the last one, or for one without names.
-        let is_few_words = self.tally.records > 0 && self.tally.hashes.is_empty()
-            || !has_plain_names && self.tally.records < LONG_LIST && outline.is_bare;
+        // Only a bare array has no key that shows it to be the list.
+        let is_few_words = outline.is_bare
+            && self.tally.records > 0
+            && (self.tally.hashes.is_empty() && !outline.has_mailbox_records()
+                || !has_plain_names && self.tally.records < LONG_LIST);
         if first.is_some() && (!has_list || is_few_words) {
             return Err(NoList::OtherForm);
         }
