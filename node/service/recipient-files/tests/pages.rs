@@ -208,7 +208,9 @@ const SHAPES: [(&str, usize, &str); 20] = [
     ),
 ];
 
-const ERRORS: [&str; 11] = [
+const ERRORS: [&str; 13] = [
+    r#"{"users": ["Session expired"], "data": ["Session expired"]}"#,
+    r#"{"users": [{"message": "Try again"}], "value": [{"error": "Busy"}]}"#,
     r#"[{"fehler": "kaputt"}]"#,
     r#"["Unauthorized"]"#,
     r#"{"success": false, "users": [], "data": []}"#,

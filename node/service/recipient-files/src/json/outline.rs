@@ -49,16 +49,25 @@ impl<'a> Outline<'a> {
         keys.max_by_key(size).cloned()
     }
 
-    /// Whether a record has an address, or a field for one that is empty.
-    pub(crate) fn has_mailbox_records(&self) -> bool {
-        self.lists.values().flatten().any(|it| is_record(*it))
+    /// Whether the list has sentences in place of records. A bare array has no key that shows it to be the list, so
+    /// there each record needs a field for an address.
+    pub(crate) fn has_only_messages(&self, key: &str) -> bool {
+        let is_message = |it: &Value<'_>| {
+            !is_record(*it)
+                && (self.is_bare || !it.is_object() || field(*it, "message error").is_some())
+        };
+        self.lists
+            .get(key)
+            .is_some_and(|list| list.iter().all(is_message))
     }
 
     pub(crate) fn tally(&self, key: &str) -> Option<Tally> {
         let mut tally = Tally::default();
         for record in self.lists.get(key)? {
             let cells = row::cells(key, *record);
-            let is_name = |title: &str| columns::is_of_mailbox(title) || title == "name";
+            let is_sentence = record.is_string() && record.text().contains(' ');
+            let is_name =
+                |title: &str| !is_sentence && (columns::is_of_mailbox(title) || title == "name");
             let is_word = |text: &str| record.is_string() && key.is_empty() && !text.contains(' ');
             let identity = cells
                 .iter()

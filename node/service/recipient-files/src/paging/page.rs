@@ -117,11 +117,11 @@ impl Page {
             return Err(NoList::Error);
         }
         // A later page that is an error must not pass for the empty page after the last one, or for one without names.
-        // Only a bare array has no key that shows it to be the list.
-        let is_few_words = outline.is_bare
-            && self.tally.records > 0
-            && (self.tally.hashes.is_empty() && !outline.has_mailbox_records()
-                || !has_plain_names && self.tally.records < LONG_LIST);
+        let has_only_messages = self.tally.hashes.is_empty()
+            && key.as_ref().is_some_and(|it| outline.has_only_messages(it));
+        let is_few_words = self.tally.records > 0
+            && (has_only_messages
+                || outline.is_bare && !has_plain_names && self.tally.records < LONG_LIST);
         if first.is_some() && (!has_list || is_few_words) {
             return Err(NoList::OtherForm);
         }
