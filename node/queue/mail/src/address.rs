@@ -126,8 +126,7 @@ impl Address {
         }
     }
 
-    /// Whether the length and the dots of the local part follow RFC 5321 (sections 4.5.3.1.1 and 4.1.2), as
-    /// versions up to feature level 3 require.
+    /// Whether the length and the dots of the local part follow RFC 5321 (sections 4.5.3.1.1 and 4.1.2).
     pub fn is_strict(&self) -> bool {
         let local = self.local();
         // An atom contains no quote, so a local part that begins with one is a quoted string.

@@ -1,6 +1,6 @@
 //! The reason for a failure, together with what an operator can do about it.
 
-/// Separates reason and fix where both travel as one text. Older nodes and command lines split at it.
+/// Separates reason and fix where both travel as one text. Other nodes split at it, so it must not change.
 pub(crate) const FIX_SEPARATOR: &str = "\nfix: ";
 
 /// A reason and its fix. The type has no `Display`, so that `to_string` cannot leak the fix to customers.
@@ -19,7 +19,7 @@ impl Advised {
         }
     }
 
-    /// Both parts as one text, for a log, a peer or a gRPC status. [`crate::released::advised`] reads it back.
+    /// Both parts as one text, for a log, a peer or a gRPC status. [`crate::own_sentences::advised`] reads it back.
     pub fn text(&self) -> String {
         match &self.fix {
             Some(fix) => format!("{}{FIX_SEPARATOR}{fix}", self.why),

@@ -11,7 +11,7 @@
 //! | `ip/`, `routing/` | networks and blocklists; the order of MX hosts, MTA-STS and retry delays |
 //! | `advised.rs`, `down_reason.rs`, `readable.rs`, `sentence.rs` | fixes, reasons, numbers and times for people to read |
 //! | `printable.rs` | which characters of another machine's text are never shown |
-//! | `released/` | the one place that parses Holdfast's own sentences |
+//! | `own_sentences/` | the one place that parses Holdfast's own sentences |
 //! | `mutant.rs` | deliberate bugs that the tests must find |
 
 pub mod address;
@@ -26,6 +26,7 @@ pub mod envelope;
 pub mod ids;
 pub mod ip;
 pub mod mutant;
+pub mod own_sentences;
 pub mod printable;
 pub mod readable;
 pub mod released;

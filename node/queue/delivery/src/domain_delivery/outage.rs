@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::Observation;
-use holdfast_mail::{DownReason, NodeId, Unreached, released};
+use holdfast_mail::{DownReason, NodeId, Unreached, own_sentences};
 use holdfast_system::spawn;
 use holdfast_transport::primary::health::{self, Failed, PeerComparison};
 use holdfast_transport::primary::target::Unreachable;
@@ -252,8 +252,9 @@ impl DomainDelivery {
             outage.parallel_delay = PARALLEL_PROBE_DELAY;
             outage.probe_at = (began + probe_interval()).max(now);
         }
-        let is_outdated =
-            |recorded: String| why.needs_an_operator() && !released::is_record_of(&recorded, &text);
+        let is_outdated = |recorded: String| {
+            why.needs_an_operator() && !own_sentences::is_record_of(&recorded, &text)
+        };
         // The ledger lacks this reason: there was no quorum, or an older result has replaced it.
         if health::recorded_reason(state.cluster(), state.domain()).is_none_or(is_outdated) {
             outage.ask_at = outage.ask_at.map(|at| at.min(now + ASK_OTHERS_AFTER));

@@ -1,14 +1,5 @@
 use super::*;
 
-/// Also checks that each finding is classified as one from a node of 0.3.0 is. Otherwise it would be listed twice.
-fn judge(evidence: &Evidence) -> Vec<Finding> {
-    let found = rules::judge(evidence);
-    for finding in &found {
-        assert_eq!(finding.about, crate::released::finding_about(&finding.what));
-    }
-    found
-}
-
 fn mx(list: &[(u16, &str)]) -> Mail {
     let exchanger = |(preference, host): &(u16, &str)| Exchanger {
         preference: *preference,

@@ -543,7 +543,7 @@ mod tests {
         let stored = "no connection to 192.0.2.1:25: refused; mail is kept";
         assert_eq!([why.to_string(), why.reason().to_string()], [stored; 2]);
         for why in [why, Unreachable::NoPrimary, NoSession::Loop.into()] {
-            let read = holdfast_mail::released::down_reason(&why.to_string());
+            let read = holdfast_mail::own_sentences::down_reason(&why.to_string());
             assert_eq!(read, why.reason());
         }
     }

@@ -1,6 +1,5 @@
-//! Parses the ledger's text of why a primary is down, and the findings that a node of 0.3.0 sends.
+//! Parses the ledger's text of why a primary is down.
 
-use crate::checkup::About;
 use crate::down_reason::{DownReason, MAIL_IS_KEPT};
 
 pub fn down_reason(stored: &str) -> DownReason {
@@ -13,14 +12,4 @@ pub fn down_reason(stored: &str) -> DownReason {
 /// Whether `stored` is the ledger's record of `reason`. The ledger keeps only the beginning of a long reason.
 pub fn is_record_of(stored: &str, reason: &str) -> bool {
     reason.starts_with(stored)
-}
-
-pub fn finding_about(what: &str) -> About {
-    if what.starts_with("our own ") {
-        About::Node
-    } else if what.starts_with("the primary ") {
-        About::Primary
-    } else {
-        About::Zone
-    }
 }

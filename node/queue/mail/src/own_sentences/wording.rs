@@ -1,5 +1,5 @@
-//! Rewords the findings of a DNS check for customers. Since 0.3.0, a zone's row stores them and nodes send them as
-//! sentences in the operators' words, with no type. All other texts are worded where they are made.
+//! Rewords the findings of a DNS check for customers. A zone's row stores them and nodes send them as sentences in the
+//! operators' words, with no type. All other texts are worded where they are made.
 
 /// The fix of a finding, for the page that shows the DNS records below it.
 pub fn fix_on_dns_page(fix: &str) -> String {

@@ -1,4 +1,4 @@
-//! Reads advice for operators from error texts and ledger rows, whose released formats have it only as text.
+//! Reads advice for operators from error texts and ledger rows, which have it only as text.
 
 use crate::advised::FIX_SEPARATOR;
 use crate::{Advised, Domain};
