@@ -88,9 +88,9 @@ struct Delivering {
 }
 
 impl Delivering {
-    async fn open_at(feature_level: u32, zone: Zone) -> Self {
+    async fn open(zone: Zone) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let cluster = node::found(dir.path(), feature_level).await;
+        let cluster = node::found(dir.path(), level::NEWEST).await;
         let zone = Arc::new(Mutex::new(zone));
         let dns = changing_name_server(zone.clone()).await;
         let primary = FakePrimary::start();
@@ -224,7 +224,7 @@ fn dropped(why: Silence) -> Fate {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forged_senders_hear_nothing_and_unknown_ones_get_the_header_unless_they_sent_spam() {
-    let mut it = Delivering::open_at(level::NEWEST, zone_of_a()).await;
+    let mut it = Delivering::open(zone_of_a()).await;
     let mut forged = Vec::new();
     for (user, text) in [("a", "spam"), ("unknown", "hello")].repeat(15) {
         forged.push(it.send(FOREIGN, "victim@a.example", user, text).await);
@@ -261,7 +261,7 @@ async fn forged_senders_hear_nothing_and_unknown_ones_get_the_header_unless_they
 async fn a_sender_whose_dns_failed_is_checked_again_and_delays_no_other() {
     let failing = |name| (name, "SERVFAIL".to_owned());
     let zone = vec![failing("a.example"), failing("b.example")];
-    let mut it = Delivering::open_at(level::NEWEST, zone).await;
+    let mut it = Delivering::open(zone).await;
     let silent = it
         .send(FOREIGN, "joe@silent.example", "unknown", "hello")
         .await;
@@ -294,32 +294,6 @@ async fn a_sender_whose_dns_failed_is_checked_again_and_delays_no_other() {
     it.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn before_the_upgrade_is_finalized_only_authenticated_senders_are_notified_and_ends_are_counted()
- {
-    let mut it = Delivering::open_at(level::FATES - 1, zone_of_a()).await;
-    it.send(FOREIGN, "victim@a.example", "unknown", "hello")
-        .await;
-    it.send(FOREIGN, "typo@b.example", "unknown", "hello").await;
-    it.send(OWN, "typo@a.example", "unknown", "hello").await;
-    it.start();
-    let refused = || query::refused(&it.cluster.view(), &domain("foo.example"), 9).unwrap();
-    it.until("the refusals", || {
-        refused().len() == 2 && it.counted() == (1, 0)
-    })
-    .await;
-    let change = PolicyChange {
-        hold_ms: Some(1),
-        ..PolicyChange::default()
-    };
-    set_policy(&it.cluster, change).await;
-    it.until_all_is_done().await;
-    assert_eq!(it.notified(), ["typo@a.example+"]);
-    it.until("each end is counted once", || it.counted() == (1, 2))
-        .await;
-    it.close().await;
-}
-
 /// A server that refuses mail by the name of its mailbox.
 fn strict_receiver() -> u16 {
     listen(|stream| async {
@@ -349,7 +323,7 @@ async fn refused_bounces_are_a_problem_with_three_receivers_until_one_accepts_ag
         "e.example",
     ];
     let zone = proven.map(|name| (name, "v=spf1 ip4:192.0.2.0/24 -all".to_owned()));
-    let mut it = Delivering::open_at(level::NEWEST, zone.to_vec()).await;
+    let mut it = Delivering::open(zone.to_vec()).await;
     it.options.relay_via = Some(Arc::new(Relay::at("127.0.0.1", strict_receiver())));
     it.start();
     // The client, its sender, the receivers that count as refusing then, and how many of them are a problem.

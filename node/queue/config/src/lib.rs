@@ -55,7 +55,7 @@ pub struct Config {
     pub sandbox_clock: Option<PathBuf>,
     /// Only in a sandbox: how long the certificates that this node signs for nodes are valid.
     pub sandbox_certificate_life_seconds: Option<u32>,
-    /// Only in a sandbox: the node behaves like an older version, which knows the feature levels up to this one.
+    /// Only in a sandbox: the node behaves like a version whose newest feature level is this one.
     pub sandbox_level: Option<u32>,
     /// Only in a sandbox: the number of log entries after which the node writes a snapshot and shortens the log.
     pub sandbox_snapshot_every: Option<u64>,

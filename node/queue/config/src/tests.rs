@@ -364,11 +364,17 @@ fn only_a_sandbox_on_loopback_has_links_that_sign_in() {
 #[test]
 fn only_a_sandbox_behaves_as_an_older_version() {
     let with = |lines: &str| parse(&LEAST.replace("data_dir =", &format!("{lines}\ndata_dir =")));
-    let alone = with("sandbox_level = 4").unwrap_err().to_string();
+    let previous = holdfast_ledger::level::NEWEST - 1;
+    let alone = with(&format!("sandbox_level = {previous}"));
+    let alone = alone.unwrap_err().to_string();
     assert!(alone.contains("sandbox_level"), "{alone}");
-    let both = with("sandbox_clock = \"clock\"\nsandbox_level = 4").unwrap();
-    assert_eq!(both.sandbox_level, Some(4));
-    assert!(with("sandbox_clock = \"clock\"\nsandbox_level = 99").is_err());
+    let at = |level| {
+        with(&format!(
+            "sandbox_clock = \"clock\"\nsandbox_level = {level}"
+        ))
+    };
+    assert_eq!(at(previous).unwrap().sandbox_level, Some(previous));
+    assert!(at(previous - 1).is_err() && at(99).is_err());
     assert!(with("sandbox_snapshot_every = 50").is_err());
     assert!(with("sandbox_certificate_life_seconds = 50").is_err());
     let often = with("sandbox_clock = \"clock\"\nsandbox_snapshot_every = 50").unwrap();

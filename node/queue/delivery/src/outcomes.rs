@@ -8,9 +8,9 @@ use holdfast_context::observe::activity::Bounced;
 use holdfast_context::{Cluster, history};
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{
-    Cause, Effect, Ended, Fate, Finished, KvError, KvRead, Seq, Silence, is_due_for_retry, level,
+    Cause, Effect, Ended, Fate, Finished, KvError, KvRead, Seq, Silence, is_due_for_retry,
 };
-use holdfast_mail::{Domain, MessageId, Proof, Timestamp};
+use holdfast_mail::{Domain, MessageId, Timestamp};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -105,12 +105,7 @@ fn after_attempt(
     let kept = refused.iter().filter(|it| row.pending.contains(it));
     let kept = kept.filter_map(|it| envelope.recipients.get(*it as usize));
     let to: Vec<String> = kept.map(|to| to.address.to_string()).collect();
-    let is_final = row.retry_at.is_none() && query::level(view)? < level::FATES;
-    let text = if is_final && envelope.proof() != Proof::Authenticated {
-        "the sender is not proven and gets no notification; the message is kept until it expires"
-    } else {
-        "the refusal does not count yet: the message is tried again, or an operator decides"
-    };
+    let text = "the refusal does not count yet: the message is tried again, or an operator decides";
     Ok((!to.is_empty()).then(|| TraceEvent {
         to,
         domain: domain.to_string(),

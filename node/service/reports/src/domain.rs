@@ -1,7 +1,7 @@
 //! One domain, as operators see it.
 
 use holdfast_context::Cluster;
-use holdfast_ledger::{KvError, KvRead, Outage, Refusal, level, query};
+use holdfast_ledger::{KvError, KvRead, Outage, query};
 use holdfast_mail::Sentence;
 use holdfast_operations::Error;
 use holdfast_operations::domains::contract::retired;
@@ -31,9 +31,6 @@ pub fn sentences(
 
 /// The outages of the domain's primary, the newest first.
 pub fn outages(cluster: &Cluster, name: &str) -> Result<Vec<Outage>, Error> {
-    if cluster.level() < level::EVENTS {
-        return Err(Refusal::NotFinalized.into());
-    }
     let all = query::outages(&cluster.view(), &record(cluster, name)?.name)?;
     Ok(all.into_iter().rev().collect())
 }

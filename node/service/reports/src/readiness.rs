@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::level;
 use holdfast_operations::Error;
 use holdfast_operations::domains::names::parse_primary;
 use holdfast_operations::readiness::Subject::{Links, Spare};
@@ -57,13 +56,8 @@ fn links(node: &report::NodeStatus, all: &[report::NodeStatus]) -> Vec<Finding> 
         };
         let found = fault.text(node, all);
         findings.push(Links.fault(name, found, format!("on {name}: holdfast doctor")));
-    } else if node.level < level::READINESS {
-        let why = format!("the version of {name} does not probe its links");
-        findings.push(Links.not_tried(name, why).to_try(format!("upgrade {name}")));
     } else if findings.is_empty() {
-        let others = all
-            .iter()
-            .filter(|it| it.name != *name && it.reachable && it.level >= level::READINESS);
+        let others = all.iter().filter(|it| it.name != *name && it.reachable);
         let others = Vec::from_iter(others.map(|it| it.name.as_str())).join(", ");
         findings.extend(
             (!others.is_empty()).then(|| Links.good(name, format!("{name} reaches {others}"))),
@@ -162,7 +156,6 @@ mod tests {
             region: name.into(),
             reachable: true,
             spare: true,
-            level: level::NEWEST,
             ..report::NodeStatus::default()
         });
         change(&mut nodes[2]);
@@ -186,7 +179,6 @@ mod tests {
             verdicts(|it| it.region = "a".into()),
             "good good good advice"
         );
-        assert_eq!(verdicts(|it| it.level = 7), "good good not_tried good");
         let silent = verdicts(|it| (it.reachable, it.spare) = (false, false));
         assert_eq!(silent, "good good fault fault");
         let broken = verdicts(|it| {

@@ -251,11 +251,12 @@ impl ClusterPlan {
         /// Bodies above 256 KiB have a connection of their own.
         const ALL: &[usize] = &[300, 300, 3_000, 3_000, 20_000, 20_000, 20_000, 270_000];
         let nodes = dice.pick(&[3, 3, 3, 5]);
-        let older = level::FATES + dice.below((level::NEWEST - level::FATES).into()) as u32;
+        // Without this draw, the seeds in `seeds.txt` would play other episodes.
+        dice.below(1);
         Self {
             nodes,
             level: dice.pick(&[
-                older,
+                level::NEWEST - 1,
                 level::NEWEST - 1,
                 level::NEWEST,
                 level::NEWEST,

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 use futures::future::BoxFuture;
 use holdfast_cluster::PeerRequest;
 use holdfast_cluster_proto::{Envelope, TraceEvent, TraceReply, TraceRequest};
-use holdfast_ledger::level;
 use holdfast_mail::{NodeId, Timestamp};
 
 use super::{FileSet, is_reading};
@@ -58,8 +57,7 @@ impl Cluster {
             );
         }
         if let Some(history) = self.history() {
-            // Below this level a node may be downgraded, and the older version would not erase a domain's own files.
-            if is_reading(&trace_event) && self.level() >= level::ALLOWANCES {
+            if is_reading(&trace_event) {
                 history.note_in(FileSet::OfDomain, trace_event);
             } else {
                 history.note(trace_event);

@@ -11,7 +11,7 @@ use crate::queue::Job;
 impl Attempt {
     /// The recipients that another host may accept now.
     pub(crate) fn for_next_host(&self, job: &Job) -> Vec<u32> {
-        if self.in_doubt || self.unreadable || self.is_aborted || self.is_for_next_node {
+        if self.in_doubt || self.unreadable || self.is_aborted {
             return Vec::new();
         }
         // All hosts of a domain have the same mailboxes.
@@ -83,7 +83,6 @@ impl Attempt {
         self.in_doubt |= next.in_doubt;
         self.unreadable |= next.unreadable;
         self.is_aborted |= next.is_aborted;
-        self.is_for_next_node |= next.is_for_next_node;
         self.asked |= next.asked;
         self.is_begun |= next.is_begun;
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_ledger::level::{ANSWER_LOG, DOUBTS, FATES, ROUNDS, TIMED_REFUSALS};
+use holdfast_ledger::level::EXPLICIT_CHOICES;
 use holdfast_ledger::query::Leaving;
 use holdfast_ledger::{AttemptResult as Settled, AttemptStatus};
 use holdfast_mail::answer::{Subject, is_by_filter, is_spam, names_unknown_mailbox};
@@ -82,8 +82,6 @@ pub(super) struct Attempt {
     pub(super) unreadable: bool,
     /// The delivery stopped, or the message was withdrawn, during a transaction. The session cannot be reused.
     pub(super) is_aborted: bool,
-    /// An external server has refused this node permanently, and another node tries next.
-    pub(super) is_for_next_node: bool,
     /// The reply, if the primary ended the session with a rate limit before it was asked about the message.
     pub(super) on_rate_limit: Option<String>,
     /// The primary answered about the message.
@@ -184,13 +182,7 @@ impl Attempt {
                 break;
             }
             if state.is_external {
-                let mut judged = outcome.clone();
-                answers::judge_external(&mut judged, state.destination.relay.is_some());
-                if judged != outcome && state.defers_refusal(&offer.job.entry) {
-                    attempt.is_for_next_node = true;
-                } else {
-                    outcome = judged;
-                }
+                answers::judge_external(&mut outcome, state.destination.relay.is_some());
             } else if envelope.is_submitted() {
                 answers::judge_submitted(&mut outcome);
             } else if envelope.proof() == Proof::Forged {
@@ -319,14 +311,13 @@ impl Attempt {
         }
     }
 
-    /// The outcomes to record. Each verdict is used only from the feature level on that introduced it.
+    /// The outcomes to record in a cluster at this feature level.
     pub(super) fn outcomes(
         self,
         message: MessageId,
         level: u32,
         deferral: AttemptStatus,
     ) -> Vec<Settled> {
-        let in_doubt = self.in_doubt && level >= DOUBTS;
         let outcome = |result: RecipientResult| Settled {
             message,
             recipient: result.recipient,
@@ -335,26 +326,17 @@ impl Attempt {
                     AttemptStatus::Relayed
                 }
                 RcptStatus::Delivered => AttemptStatus::Delivered,
-                RcptStatus::Deferred if in_doubt => AttemptStatus::InDoubt,
+                RcptStatus::Deferred if self.in_doubt => AttemptStatus::InDoubt,
                 RcptStatus::Deferred | RcptStatus::Known => deferral,
-                RcptStatus::Refused if level >= FATES && is_spam(&result.reply) => {
-                    AttemptStatus::RefusedAsSpam
-                }
-                RcptStatus::Refused if level >= ROUNDS && is_for_all_nodes(&result) => {
-                    AttemptStatus::RefusedForAll
-                }
-                RcptStatus::Refused
-                    if level >= TIMED_REFUSALS && result.about == Some(Subject::Mailbox) =>
-                {
+                RcptStatus::Refused if is_spam(&result.reply) => AttemptStatus::RefusedAsSpam,
+                RcptStatus::Refused if is_for_all_nodes(&result) => AttemptStatus::RefusedForAll,
+                RcptStatus::Refused if result.about == Some(Subject::Mailbox) => {
                     AttemptStatus::RefusedRecipient
                 }
                 RcptStatus::Refused => AttemptStatus::Refused,
             },
-            is_by_filter: level >= ANSWER_LOG
-                && result.is_for_content
-                && is_by_filter(&result.reply),
-            is_client_named: self.is_client_named
-                && level >= holdfast_ledger::level::EXPLICIT_CHOICES,
+            is_by_filter: result.is_for_content && is_by_filter(&result.reply),
+            is_client_named: self.is_client_named && level >= EXPLICIT_CHOICES,
             reply: result.reply,
         };
         self.results.into_iter().map(outcome).collect()
@@ -477,6 +459,8 @@ fn log(state: &DeliveryState, connection: &Connection, envelope: &Envelope, outc
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::level::NEWEST;
+
     use super::*;
     use crate::tests::rows::job;
 
@@ -503,12 +487,8 @@ mod tests {
     }
 
     #[test]
-    fn a_filters_refusal_is_recorded_only_after_the_content_and_from_level_10_on() {
-        for (is_for_content, level, expected) in [
-            (true, ANSWER_LOG, true),
-            (false, ANSWER_LOG, false),
-            (true, ANSWER_LOG - 1, false),
-        ] {
+    fn a_filters_refusal_is_recorded_only_after_the_content() {
+        for is_for_content in [true, false] {
             let refusal = RecipientResult {
                 reply: "550 5.7.1 message content rejected".to_owned(),
                 is_for_content,
@@ -518,40 +498,35 @@ mod tests {
                 results: vec![refusal],
                 ..Attempt::default()
             };
-            let recorded = attempt.outcomes(MessageId(1), level, AttemptStatus::Deferred);
-            assert_eq!(recorded[0].is_by_filter, expected);
+            let recorded = attempt.outcomes(MessageId(1), NEWEST, AttemptStatus::Deferred);
+            assert_eq!(recorded[0].is_by_filter, is_for_content);
         }
     }
 
     #[test]
-    fn a_refusal_as_spam_is_recorded_as_such_once_the_upgrade_is_finalized() {
-        let spam = "550 5.7.1 Message rejected as spam";
-        let unknown = "550 5.1.1 No such user";
-        for (reply, level, verdict) in [
-            (spam, FATES, AttemptStatus::RefusedAsSpam),
-            (spam, FATES - 1, AttemptStatus::Refused),
-            (unknown, FATES, AttemptStatus::Refused),
-            (unknown, ROUNDS, AttemptStatus::RefusedForAll),
+    fn a_refusal_is_recorded_with_its_kind() {
+        use AttemptStatus::{Refused, RefusedAsSpam, RefusedForAll, RefusedRecipient};
+        use Subject::{Mailbox, Message};
+        for (reply, about, verdict) in [
+            ("550 5.7.1 Message rejected as spam", Mailbox, RefusedAsSpam),
+            ("550 5.1.1 No such user", Mailbox, RefusedForAll),
             (
                 "554 5.7.1 Recipient address rejected: Access denied",
-                ROUNDS,
-                AttemptStatus::Refused,
+                Mailbox,
+                RefusedRecipient,
             ),
-            (
-                "550 5.4.1 Access denied",
-                TIMED_REFUSALS,
-                AttemptStatus::RefusedRecipient,
-            ),
+            ("550 5.4.1 Access denied", Mailbox, RefusedRecipient),
+            ("550 5.6.0 Invalid header", Message, Refused),
         ] {
             let refused = RecipientResult {
                 reply: reply.to_owned(),
-                ..result(0, RcptStatus::Refused, Some(Subject::Mailbox))
+                ..result(0, RcptStatus::Refused, Some(about))
             };
             let attempt = Attempt {
                 results: vec![refused],
                 ..Attempt::default()
             };
-            let outcomes = attempt.outcomes(MessageId(1), level, AttemptStatus::Deferred);
+            let outcomes = attempt.outcomes(MessageId(1), NEWEST, AttemptStatus::Deferred);
             assert_eq!(outcomes[0].verdict, verdict);
         }
     }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_cluster_proto::NearerRequest;
-use holdfast_ledger::{AttemptResult, AttemptStatus, KvError, Seq, level, query};
+use holdfast_ledger::{AttemptResult, AttemptStatus, KvError, Seq, query};
 use holdfast_mail::Envelope;
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::routing::retry;
@@ -171,11 +171,7 @@ impl DeliveryConnection {
                 let refuse = |recipient: &u32| AttemptResult {
                     message,
                     recipient: *recipient,
-                    verdict: if state.level() >= level::ROUNDS {
-                        AttemptStatus::RefusedForAll
-                    } else {
-                        AttemptStatus::Refused
-                    },
+                    verdict: AttemptStatus::RefusedForAll,
                     reply: reply.clone(),
                     is_by_filter: false,
                     is_client_named: false,

@@ -49,7 +49,6 @@ pub(super) async fn nearest(
         let reply = timeout(wait, cluster.ask::<AskNearer>(node, request.clone())).await;
         let offered = match reply {
             Ok(Ok(reply)) => reply.round_trip_us.map(Duration::from_micros),
-            // So does a node of 0.5.0.
             Ok(Err(_)) | Err(_) => {
                 tracing::debug!(%node, "a node does not say how near it is to a server");
                 None

@@ -13,7 +13,7 @@ use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_cluster_proto::send_request::What;
 use holdfast_cluster_proto::{Envelope, SendReply, SendRequest};
 use holdfast_context::Cluster;
-use holdfast_ledger::{ReportFate, Seq, level, query};
+use holdfast_ledger::{ReportFate, Seq, query};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_system::select;
 use tokio::time::{Instant, timeout};
@@ -145,14 +145,11 @@ impl Context {
         }
     }
 
-    /// The nodes that this node reaches, that are current, and whose version knows [`SendOne`].
+    /// The nodes that this node reaches, and that are current.
     async fn fit_nodes(&self) -> Vec<NodeId> {
         let reports = self.cluster.reports().await;
         let fit = Fitness::of_all(&reports).filter(|(report, fitness)| {
-            let status = report.status.as_ref();
-            fitness.is_current()
-                && self.cluster.talks_with(report.member.id)
-                && status.is_ok_and(|it| it.level >= level::BLOCKS)
+            fitness.is_current() && self.cluster.talks_with(report.member.id)
         });
         fit.map(|(report, _)| report.member.id).collect()
     }
@@ -212,14 +209,7 @@ pub(super) fn answer_others(cluster: &Cluster, settings: &Arc<Settings>) {
         async move {
             let sent = timeout(SEND_TIME_MAX, send_for(&context, holder, asked)).await;
             let Sent { outcome, reply } = sent.map_err(|_| "the server takes too long")??;
-            // The holder may be of a version that does not know this outcome.
-            let is_unknown = outcome == Outcome::Refused && context.cluster.level() < level::ROUNDS;
-            let outcome = if is_unknown {
-                Outcome::Dropped
-            } else {
-                outcome
-            }
-            .into();
+            let outcome = outcome.into();
             Ok(SendReply { outcome, reply })
         }
     });

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use holdfast_ledger::query::{self, PendingDsn};
-use holdfast_ledger::{KvError, KvRead, MERGED_MAX, level};
+use holdfast_ledger::{KvError, KvRead, MERGED_MAX};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Address, Domain, MessageId, Proof, ReversePath, Timestamp};
 
@@ -66,7 +66,6 @@ impl Finder {
         now: Timestamp,
     ) -> Result<DueNotifications, KvError> {
         let mut found = DueNotifications::default();
-        let checks_again = query::level(view)? >= level::FATES;
         for _ in 0..ROWS_MAX / PAGE {
             let page = query::pending_dsns(view, self.after, PAGE)?;
             for pending in &page {
@@ -76,7 +75,7 @@ impl Finder {
                 self.after = Some((pending.about, pending.kind));
                 if pending.not_before <= now {
                     self.has_found = true;
-                    self.classify(view, pending, checks_again, &mut found)?;
+                    self.classify(view, pending, &mut found)?;
                 }
             }
             if page.len() < PAGE {
@@ -91,13 +90,12 @@ impl Finder {
         &mut self,
         view: &dyn KvRead,
         pending: &PendingDsn,
-        checks_again: bool,
         found: &mut DueNotifications,
     ) -> Result<(), KvError> {
         let Some(envelope) = query::envelope(view, pending.about)? else {
             return Ok(());
         };
-        let is_unchecked = checks_again && envelope.proof() == Proof::DnsFailed;
+        let is_unchecked = envelope.proof() == Proof::DnsFailed;
         let ReversePath::Mailbox(sender) = envelope.reverse_path else {
             return Ok(());
         };

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_cluster_proto::send_reply::Outcome;
-use holdfast_ledger::{Command, KvError, Seq, level, query, reply_codes};
+use holdfast_ledger::{Command, KvError, Seq, query, reply_codes};
 use holdfast_mail::answer::MailboxState;
 use holdfast_mail::auth::dmarc::registered;
 use holdfast_mail::auth::spf;
@@ -56,7 +56,7 @@ impl Answer {
         } else {
             attempted.refuses_all_nodes && MailboxState::from_reply(reply).is_none()
         };
-        if !counts || is_repeated || cluster.level() < level::BOUNCE_ANSWERS {
+        if !counts || is_repeated {
             return Ok(None);
         }
         Ok(

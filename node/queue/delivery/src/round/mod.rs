@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::mail::round::{self, RoundFailure, ServerRecord};
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{AttemptStatus, PROOF_KEPT, Seq, level};
+use holdfast_ledger::{AttemptStatus, PROOF_KEPT, Seq};
 use holdfast_mail::answer::{Demand, Subject, likeness};
 use holdfast_mail::routing::retry;
 use holdfast_mail::{NodeId, mutant};
@@ -28,20 +28,9 @@ use crate::queue::{After, Job};
 pub(super) const RELAY: &str = "the relay";
 
 impl DeliveryState {
-    /// Whether the cluster has rounds of this feature level.
-    pub(super) fn has_rounds(&self, level: u32) -> bool {
-        self.level() >= level
-            && self.cluster().members().len() > 1
-            && !mutant("blocked-node-keeps-the-work")
-    }
-
-    /// Whether to treat an external server's refusal of this node as a deferral, so that another node tries. That is
-    /// needed below [`level::ROUNDS`], where the ledger ends the mail at the first such refusal.
-    pub(super) fn defers_refusal(&self, row: &QueueEntry) -> bool {
-        let mut others = self.cluster().on_duty();
-        others.retain(|node| *node != self.me());
-        let may_end = row.round.is_open() && row.round.next(&others, self.cluster().time()).may_end;
-        self.level() < level::ROUNDS && self.has_rounds(level::BLOCKS) && !may_end
+    /// Whether there are other nodes that could try.
+    fn has_rounds(&self) -> bool {
+        self.cluster().members().len() > 1 && !mutant("blocked-node-keeps-the-work")
     }
 
     /// Notes the end of an attempt. Returns the verdict for its deferred recipients.
@@ -93,19 +82,13 @@ impl DeliveryState {
     /// at once. One broken connection is no failure yet.
     fn verdict_of_deferral(&self, job: &Job, attempt: &mut Attempt) -> AttemptStatus {
         let has_failed = attempt.has_deferred() || attempt.is_aborted || attempt.is_throttled();
-        if !has_failed || attempt.in_doubt || !self.has_rounds(level::BLOCKS) {
+        if !has_failed || attempt.in_doubt || !self.has_rounds() {
             return AttemptStatus::Deferred;
         }
-        let is_disconnected_again = attempt.is_disconnected() && job.attempts > 0;
-        let is_finalized = self.has_rounds(level::ROUNDS);
-        if attempt.about_us().is_some()
-            || !is_finalized && is_disconnected_again && !attempt.is_begun
-        {
+        if attempt.about_us().is_some() {
             return AttemptStatus::Blocked;
         }
-        if !is_finalized {
-            return AttemptStatus::Deferred;
-        }
+        let is_disconnected_again = attempt.is_disconnected() && job.attempts > 0;
         let mut hand_over = self.hand_over.lock();
         if hand_over.is_hanging(job.entry.seq) {
             attempt.defer_rest(
@@ -129,7 +112,7 @@ impl DeliveryState {
             Subject::of_recorded(&row.last_reply, false)
                 .is_some_and(|about| self.blames_node(about) || self.lacks_its_domain(about))
         };
-        if !row.round.waits_for(self.me()) || is_explained() || self.level() < level::ROUNDS {
+        if !row.round.waits_for(self.me()) || is_explained() {
             return;
         }
         // This node got the same answer, so the server has recovered from a fault of its own.
@@ -183,7 +166,7 @@ impl DeliveryState {
 
     /// Asks for a hand-over because the server does not answer commands. The last node to try waits for the server.
     pub(super) fn on_silence(&self, row: &QueueEntry, begun: Instant) {
-        if !self.has_rounds(level::ROUNDS) {
+        if !self.has_rounds() {
             return;
         }
         let now = self.cluster().time();
@@ -233,7 +216,7 @@ impl DeliveryState {
 
     /// Notes the nodes that have yet to try a message with which this node has failed.
     pub(super) fn wait_for_others(&self, row: &QueueEntry) {
-        if !self.has_rounds(level::BLOCKS) {
+        if !self.has_rounds() {
             return;
         }
         let now = self.cluster().time();

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{Account, SendLimits};
 use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::{KvError, KvRead, Refusal, level, query};
+use holdfast_ledger::{KvError, KvRead, Refusal, query};
 use holdfast_mail::auth::dmarc::registered;
 use holdfast_mail::content::header_fields;
 use holdfast_mail::{Address, Domain, Recipient, ReversePath};
@@ -63,10 +63,6 @@ pub enum Rejected {
     TooMuchWaits,
     #[error("not enough disk space for more of your domain's mail; please try again later")]
     LargeUser,
-    #[error(
-        "our servers are being upgraded and cannot take this address yet; please try again later"
-    )]
-    Upgrading,
     #[error("the domains cannot be read; please try again")]
     Unreadable,
 }
@@ -92,7 +88,7 @@ impl Rejected {
             Self::TooManyRecipients(_) => ("too_much", 452, 5, 3),
             Self::TooMuchWaits => ("quota", 452, 2, 2),
             Self::LargeUser => ("disk_low", 452, 3, 1),
-            Self::Upgrading | Self::Unreadable => ("state", 451, 3, 0),
+            Self::Unreadable => ("state", 451, 3, 0),
         };
         (reason, Reply::new(code, subject, detail, self.to_string()))
     }
@@ -102,7 +98,7 @@ impl Rejected {
 pub struct Authorized {
     account: Account,
     is_null: bool,
-    /// The domain whose limits the message counts for. `None` at a feature level without such limits.
+    /// The domain whose limits the message counts for. `None` while it is stored under another form of its name.
     pub(crate) domain: Option<Domain>,
     pub(crate) limits: SendLimits,
     /// What is left of this hour's limit, after the recipients of the message so far.
@@ -127,20 +123,15 @@ impl Authorized {
         size: Option<u64>,
     ) -> Result<Self, Rejected> {
         let view = cluster.view();
-        let level = cluster.level();
         let is_sender = |own: &&Domain| match from {
             ReversePath::Null => true,
             ReversePath::Mailbox(address) => Some(&own.own_name()) == address.domain(),
         };
         let own = Vec::from_iter(account.domains.iter().filter(is_sender));
-        let is_null = *from == ReversePath::Null;
-        if is_null && level < level::NULL_SENDERS {
-            return Err(Rejected::Upgrading);
-        }
-        if own.is_empty() && !(is_null && level < level::PROVIDERS) {
+        if own.is_empty() {
             return Err(Rejected::NotOwnDomain);
         }
-        let mut is_suspended = !own.is_empty();
+        let mut is_suspended = true;
         for domain in own {
             is_suspended = is_suspended && query::policy(&view, domain)?.suspended.is_some();
         }
@@ -163,7 +154,7 @@ impl Authorized {
         }
         Ok(Self {
             account: account.clone(),
-            is_null,
+            is_null: *from == ReversePath::Null,
             domain,
             limits,
             recipients_left,

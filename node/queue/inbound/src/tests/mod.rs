@@ -37,13 +37,8 @@ struct TestNode {
 
 impl TestNode {
     async fn open() -> Self {
-        Self::open_at(level::NEWEST).await
-    }
-
-    /// In a cluster that an older version began.
-    async fn open_at(feature_level: u32) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let cluster = node::found(dir.path(), feature_level).await;
+        let cluster = node::found(dir.path(), level::NEWEST).await;
         let listener = any_port();
         let address = listener.address().unwrap();
         let options = Arc::new(ArcSwap::from_pointee(Options {

@@ -12,11 +12,7 @@ const EVE: &[&str] = &["eve@foo.example"];
 
 /// A node that passes the mail of foo.example through to a primary that is up.
 pub(super) async fn passing() -> (TestNode, FakePrimary) {
-    passing_at(level::NEWEST).await
-}
-
-async fn passing_at(feature_level: u32) -> (TestNode, FakePrimary) {
-    let node = TestNode::open_at(feature_level).await;
+    let node = TestNode::open().await;
     let primary = FakePrimary::start();
     node.set_primary("foo.example", primary.port).await;
     let change = PolicyChange {
@@ -258,21 +254,6 @@ async fn a_message_that_has_reached_a_mailbox_is_queued_beyond_the_quota() {
     let reply = client.send(BOB, &content("leave")).await;
     assert!(reply.starts_with("250 "), "{reply}");
     assert_eq!(node.queued("foo.example").len(), 3);
-    node.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn before_the_upgrade_is_finalized_nothing_is_passed_whose_rest_could_not_be_queued() {
-    let (node, primary) = passing_at(level::FATES - 1).await;
-    fill_the_quota(&node).await;
-    let sessions = Sessions::on_node(&node, &[]);
-    let mut client = sessions.client("127.0.0.1").await;
-    let recipients = ["ann@foo.example", "alone@foo.example"];
-    let reply = client.send(&recipients, &content("hello")).await;
-    assert!(reply.starts_with("452 4.2.2 "), "{reply}");
-    assert_eq!(primary.accepted(), [""; 0]);
-    let reply = client.send(ANN, &content("hello")).await;
-    assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");
     node.close().await;
 }
 

@@ -1,6 +1,5 @@
 //! Who gets mail here.
 
-use holdfast_fixtures::ledger::local_primary;
 use holdfast_fixtures::primary::{self, Heard, Session};
 use holdfast_mail::MessageId;
 
@@ -166,15 +165,13 @@ async fn common_addresses_that_break_the_standard_are_accepted() {
     node.close().await;
 }
 
-/// An older version has stored the domain with U-labels. Mail is accepted for each of its names, while nodes of that
-/// version are in the cluster and afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_domain_gets_the_mail_for_all_its_names_during_an_upgrade_and_after() {
-    let node = TestNode::open_at(level::MERGES - 1).await;
-    let stored = Domain::from_stored("grün.test").unwrap();
-    node.propose(local_primary(stored.clone(), 1)).await;
+async fn a_domain_gets_the_mail_for_all_forms_of_its_name() {
+    let node = TestNode::open().await;
+    node.set_primary("grün.test", 1).await;
+    let own = domain("grün.test");
     let mut client = node.client().await;
-    let mut send = async |to: &str| {
+    for to in ["a@grün.test", "b@xn--grn-ioa.test", "c@GRÜN。test."] {
         let mail = client.ask("MAIL FROM:<joe@sender.example> SMTPUTF8").await;
         assert_eq!(mail, "250 2.1.0 Ok");
         let rcpt = client.ask(&format!("RCPT TO:<{to}>")).await;
@@ -182,31 +179,11 @@ async fn a_domain_gets_the_mail_for_all_its_names_during_an_upgrade_and_after() 
         client.expect("DATA", "354").await;
         let reply = client.ask("x\r\n.").await;
         assert!(reply.starts_with("250 "), "{reply}");
-        node.envelope(&reply)
-    };
-    for to in ["a@grün.test", "b@xn--grn-ioa.test", "c@GRÜN。test."] {
-        let envelope = send(to).await;
-        let to = &envelope.recipients[0].address;
-        assert_eq!(to.domain(), Some(&stored));
-    }
-    let queue = |domain: &Domain| query::queued(&node.cluster.view(), domain, None, 100).unwrap();
-    let before = queue(&stored);
-    assert_eq!(before.len(), 3);
-
-    node.propose(Command::RaiseLevel {
-        level: level::MERGES,
-        members: vec![NodeId(1)],
-    })
-    .await;
-    let own = Domain::parse("grün.test").unwrap();
-    until(20, "the domain is renamed", || queue(&own).len() >= 3).await;
-    assert_eq!(queue(&own), before);
-    assert!(queue(&stored).is_empty());
-    for to in ["a@grün.test", "b@xn--grn-ioa.test"] {
-        let envelope = send(to).await;
+        let envelope = node.envelope(&reply);
         assert!(!envelope.smtputf8, "only a local part needs it");
         assert_eq!(envelope.recipients[0].address.domain(), Some(&own));
     }
+    assert_eq!(node.queued("grün.test").len(), 3);
     node.close().await;
 }
 

@@ -22,35 +22,31 @@ async fn hang_up(node: &TestNode, content: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_is_queued_once_however_often_its_sender_misses_the_answer() {
-    for feature_level in [level::FINGERPRINTS, level::NEWEST] {
-        let node = TestNode::open_at(feature_level).await;
-        for _ in 0..3 {
-            hang_up(&node, &message("once")).await;
-        }
-        let mut client = node.client().await;
-        let reply = client.send(TO, &message("once")).await;
-        let queued = node.queued("foo.example");
-        assert_eq!(queued.len(), 1);
-        assert_eq!(node.envelope(&reply).id, queued[0].message);
-        // Its sender got the last answer, so this is another message.
-        client.send(TO, &message("once")).await;
-        assert_eq!(node.queued("foo.example").len(), 2);
-        node.close().await;
+    let node = TestNode::open().await;
+    for _ in 0..3 {
+        hang_up(&node, &message("once")).await;
     }
+    let mut client = node.client().await;
+    let reply = client.send(TO, &message("once")).await;
+    let queued = node.queued("foo.example");
+    assert_eq!(queued.len(), 1);
+    assert_eq!(node.envelope(&reply).id, queued[0].message);
+    // Its sender got the last answer, so this is another message.
+    client.send(TO, &message("once")).await;
+    assert_eq!(node.queued("foo.example").len(), 2);
+    node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn equal_messages_without_a_message_id_are_different_messages() {
-    for feature_level in [level::FINGERPRINTS, level::NEWEST] {
-        let node = TestNode::open_at(feature_level).await;
-        let alarm = "Subject: water in the cellar\r\n\r\nMessage-ID: <in@the.body>\r\n";
-        for _ in 0..4 {
-            hang_up(&node, alarm).await;
-        }
-        node.client().await.send(TO, alarm).await;
-        assert_eq!(node.queued("foo.example").len(), 5);
-        node.close().await;
+    let node = TestNode::open().await;
+    let alarm = "Subject: water in the cellar\r\n\r\nMessage-ID: <in@the.body>\r\n";
+    for _ in 0..4 {
+        hang_up(&node, alarm).await;
     }
+    node.client().await.send(TO, alarm).await;
+    assert_eq!(node.queued("foo.example").len(), 5);
+    node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

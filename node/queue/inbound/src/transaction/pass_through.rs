@@ -139,9 +139,8 @@ impl Transaction<'_> {
         let health = query::health(&view, domain).ok()?;
         let cluster = &self.shared.cluster;
         let real_mail = RealMail::read(&view, domain, cluster.time()).ok()?;
-        let refuses_real_mail = real_mail.refused_share().ok()?.is_some()
-            || real_mail.refuses_whole_backlog().ok()?
-            || query::has_level_9_alarm(&view, domain).ok()?;
+        let refuses_real_mail =
+            real_mail.refused_share().ok()?.is_some() || real_mail.refuses_whole_backlog().ok()?;
         let is_shut_out = ServerRecord::read(&view, domain)
             .ok()?
             .shuts_out(cluster.me().id, cluster.time());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_ledger::{SenderCheck, level, query};
+use holdfast_ledger::{SenderCheck, query};
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::{Authentication, Domain, Proof};
 use holdfast_smtp::reply::Reply;
@@ -20,9 +20,7 @@ impl Transaction<'_> {
     pub(super) fn wanted_sender_check(&self) -> SenderCheck {
         let cluster = &self.shared.cluster;
         // A client with a private address is a proxy or in the local network, so SPF would judge the wrong host.
-        if self.account.is_none() && !is_public(self.client)
-            || cluster.level() < level::SENDER_CHECKS
-        {
+        if self.account.is_none() && !is_public(self.client) {
             return SenderCheck::Off;
         }
         let view = cluster.view();
@@ -54,9 +52,7 @@ impl Transaction<'_> {
             return Ok(None);
         };
         if content.sender_check == SenderCheck::Off {
-            let is_known = self.shared.cluster.level() >= level::SENDER_CHECKS;
-            let has_login = self.account.is_some() && is_known;
-            return Ok(has_login.then(Authentication::by_login));
+            return Ok(self.account.is_some().then(Authentication::by_login));
         }
         let end = content.header_end.unwrap_or(content.header.len());
         let arrived = Arrived {

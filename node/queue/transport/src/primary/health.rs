@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_ledger::query::Reach;
-use holdfast_ledger::{Command, Observation, Policy, WhileUp, level, query};
+use holdfast_ledger::{Command, Observation, Policy, WhileUp, query};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::{Domain, DownReason, NodeId, Timestamp, Unreached};
 use holdfast_net::ping;
@@ -142,7 +142,7 @@ pub fn check_now(destination: &Destination) -> BoxFuture<'_, Result<Reached, Unr
                 domain: domain.clone(),
                 down: None,
                 how: None,
-                began: (cluster.level() >= level::CHECK_TIMES).then_some(began),
+                began: Some(began),
             };
             note(cluster, vec![seen]).await;
         }
@@ -229,11 +229,8 @@ async fn ping_hint(host: IpAddr) -> String {
     }
 }
 
-pub fn note(cluster: &Cluster, mut seen: Vec<Observation>) -> BoxFuture<'_, ()> {
+pub fn note(cluster: &Cluster, seen: Vec<Observation>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
-        if cluster.level() < level::STALLS {
-            seen.iter_mut().for_each(|it| it.how = None);
-        }
         let command = Command::Observe {
             node: cluster.me().id,
             seen,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use holdfast_ledger::{KvError, Observation, SEEN_MAX, level};
+use holdfast_ledger::{KvError, Observation, SEEN_MAX};
 use holdfast_mail::{Domain, Timestamp, Unreached};
 use holdfast_net::dns::Resolver;
 use holdfast_system::ticker::Ticker;
@@ -238,8 +238,6 @@ async fn record(cluster: &Cluster, results: &[TimedCheck]) {
         if !cluster.has_quorum() {
             return;
         }
-        let view = cluster.view();
-        let has_times = cluster.level() >= level::CHECK_TIMES;
         let seen = part
             .iter()
             .filter(|(result, domain)| is_of(&result.check, domain))
@@ -248,12 +246,6 @@ async fn record(cluster: &Cluster, results: &[TimedCheck]) {
                 down: result.down.clone().map(|(_, why)| why),
                 how: result.down.as_ref().map(|(how, _)| *how),
                 began: Some(result.began),
-            })
-            // A result has waited some seconds for this pass. Below that level, the ledger cannot judge its age.
-            .filter(|seen| has_times || !seen.is_outdated(&view).unwrap_or_else(unreadable))
-            .map(|seen| Observation {
-                began: seen.began.filter(|_| has_times),
-                ..seen
             });
         notes.push(health::note(cluster, seen.collect()));
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::{alarm, readiness};
-use holdfast_ledger::{Command, KvError, KvRead, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, query};
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_operations::Error;
 use holdfast_operations::readiness::{Subject, notices};
@@ -53,10 +53,7 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
 
 async fn check(cluster: &Cluster) -> Result<(), Error> {
     // The faults of a drill are simulated.
-    if !cluster.is_acting_leader()
-        || cluster.level() < level::ALARMS
-        || cluster.drill_under_way()?.is_some()
-    {
+    if !cluster.is_acting_leader() || cluster.drill_under_way()?.is_some() {
         return Ok(());
     }
     let faults = faults(cluster).await?;

@@ -1,5 +1,5 @@
 //! The faults that the last readiness check has found. They are no problems of this moment, so their events are `good`:
-//! no client, also no older one, changes its exit code or pages for them.
+//! no client changes its exit code or pages for them.
 
 use holdfast_ledger::members::readiness::Remark;
 

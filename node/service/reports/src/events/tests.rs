@@ -257,7 +257,7 @@ fn an_empty_queue_is_no_good_news_if_mail_ended_without_delivery() {
     };
     let delivered = after(&waits, Domain::default(), 0);
     assert_eq!(kinds(&waits, &delivered), ["mail_drained"]);
-    // Below level 6, only the effects tell it.
+    // The list of finished mail is as long as before, so only the effects tell it.
     let dropped = after(&waits, Domain::default(), 3);
     let events = differences(&waits, &dropped);
     assert_eq!((events.len(), &events[0].kind[..]), (1, "mail_undelivered"));

@@ -16,7 +16,7 @@ use super::{Events, Fault, kinds, messages};
 pub(super) type ByDomain = BTreeMap<String, u64>;
 
 /// Counts, from the ledger's effects, the mail that ends undelivered between two passes. The lists of finished mail are
-/// not enough: below level 6 there are none, and old mail leaves them while new mail enters.
+/// not enough: old mail leaves them while new mail enters.
 pub(super) struct UndeliveredCounter {
     ended: Arc<Mutex<ByDomain>>,
     _task: AbortOnDropHandle<()>,

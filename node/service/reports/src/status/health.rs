@@ -5,8 +5,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use holdfast_cluster::membership::ENTRIES_BEHIND_MAX;
-use holdfast_ledger::level;
 use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_mail::readable::count;
 use holdfast_report_proto as report;
@@ -59,19 +57,6 @@ impl fmt::Display for Health {
             Verdict::NoSpare => write!(f, "Works. {}", self.details),
             Verdict::Impaired => f.write_str(&self.details),
         }
-    }
-}
-
-/// Fills in `current` and `spare` if the node that has answered is of a release without these fields.
-pub fn judge_for_older_node(status: &mut report::StatusReply) {
-    let is_older =
-        |node: &report::NodeStatus| node.id == status.node_id && node.level < level::BLOCKS;
-    if !status.nodes.iter().any(is_older) || status.nodes.iter().any(|node| node.current) {
-        return;
-    }
-    for node in &mut status.nodes {
-        node.current = node.reachable && node.lag <= ENTRIES_BEHIND_MAX;
-        node.spare = node.current && !node.disk_low;
     }
 }
 
@@ -407,28 +392,6 @@ mod tests {
         nodes[0].reachable = false;
         let degraded = text(&nodes, 2);
         assert!(degraded.starts_with("Degraded") && degraded.ends_with(says));
-    }
-
-    #[test]
-    fn the_answer_of_a_release_is_judged_by_its_count_of_entries() {
-        let at = |level| {
-            let node = |(id, lag)| report::NodeStatus {
-                id,
-                lag,
-                level,
-                reachable: true,
-                ..report::NodeStatus::default()
-            };
-            let mut status = report::StatusReply {
-                node_id: 1,
-                nodes: [(1, 0), (2, 5_000)].map(node).into(),
-                ..report::StatusReply::default()
-            };
-            judge_for_older_node(&mut status);
-            Vec::from_iter(status.nodes.iter().map(|node| node.spare))
-        };
-        assert_eq!(at(level::BLOCKS - 1), [true, false]);
-        assert_eq!(at(level::BLOCKS), [false, false]);
     }
 
     #[test]

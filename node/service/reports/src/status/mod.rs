@@ -17,7 +17,7 @@ use holdfast_cluster::membership::{self, Fitness};
 use holdfast_cluster::{NodeReport, now};
 use holdfast_cluster_proto::MemberStatus;
 use holdfast_context::Cluster;
-use holdfast_ledger::{KvError, KvRead, level, query};
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::readable::count_is;
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_operations::mail_search::domains_with_missed_mail;
@@ -34,7 +34,7 @@ use nodes::Consensus;
 use oldest_mail::{OldestMail, Queue};
 
 pub use copies::DAMAGED_COUNTED;
-pub use health::{Health, Verdict, is_joining, judge_for_older_node, without_region};
+pub use health::{Health, Verdict, is_joining, without_region};
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
@@ -73,7 +73,6 @@ pub fn with_health<'a>(
         let domains = domains.collect::<Result<Vec<_>, _>>()?;
         let missed = cluster.read_long(|view| domains_with_missed_mail(view, DOMAINS_SHOWN));
         let missed = missed.await?.into_iter();
-        let has_fates = cluster.level() >= level::FATES;
         let finished = query::finished_total(&view)?;
         let mut health = if quorum && stalled {
             stall(&nodes)
@@ -146,8 +145,8 @@ pub fn with_health<'a>(
                 unchecked: survey.unchecked,
                 unproven: survey.unproven,
             }),
-            finished: has_fates.then_some(finished),
-            fates: has_fates.then_some(query::fates(&view)?),
+            finished: Some(finished),
+            fates: Some(query::fates(&view)?),
             missed: missed
                 .map(|(domain, messages)| report::Missed {
                     domain: domain.to_string(),

@@ -67,7 +67,7 @@ pub(crate) fn statuses(
                 node.rtt_micros = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX);
                 node.disk_free_bytes = status.disk_free_bytes;
                 node.disk_total_bytes = status.disk_total_bytes;
-                node.level = status.level.max(1);
+                node.level = status.level;
                 node.version = status.version.clone();
                 node.wan_profile = status.wan_profile.clone();
                 node.bodies_missing = status.bodies_missing;
@@ -175,11 +175,7 @@ fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> report::BlockedAt {
 }
 
 /// How far another node's clock is ahead, milliseconds. The node sent its time `theirs`, and the answer came at `at`.
-/// Older versions send zero.
 fn clock_ahead(theirs: u64, at: Timestamp, rtt: Duration) -> i64 {
-    if theirs == 0 {
-        return 0;
-    }
     let half_rtt_ms = u64::try_from(rtt.as_millis() / 2).unwrap_or(0);
     let ours = at.0.saturating_sub(half_rtt_ms);
     let apart = i64::try_from(theirs.abs_diff(ours)).unwrap_or(i64::MAX);

@@ -92,9 +92,10 @@ mod tests {
 
     use super::*;
 
-    /// The oldest mail is in the domains that come last by name. Returns the number of reads.
-    fn find_the_oldest_of_3000_domains(level: u32) -> usize {
-        let mut state = TestState::at_level(level);
+    #[test]
+    fn the_queues_of_domains_that_are_not_shown_are_not_read() {
+        let mut state = TestState::at_level(level::NEWEST);
+        // The oldest mail is in the domains that come last by name.
         for name in (1000..4000)
             .rev()
             .map(|number| format!("d{number}.example"))
@@ -107,17 +108,7 @@ mod tests {
         let names: Vec<_> = found.domains.iter().map(|it| it.domain.as_str()).collect();
         assert_eq!(names, ["d3999.example", "d3998.example"]);
         assert_eq!((found.more, found.waiting), (2998, 3000));
-        view.calls.get()
-    }
-
-    #[test]
-    fn the_queues_of_domains_that_are_not_shown_are_not_read() {
-        let reads = find_the_oldest_of_3000_domains(level::NEWEST);
+        let reads = view.calls.get();
         assert!(reads < 100, "{reads}");
-    }
-
-    #[test]
-    fn the_same_domains_are_shown_before_an_upgrade_is_finalized() {
-        find_the_oldest_of_3000_domains(level::FIRST);
     }
 }

@@ -96,12 +96,11 @@ impl Operator<'_> {
         }
         world.scrap(host);
         let dead = world.name(host);
-        let has_alarms = world
+        let is_any_node_up = world
             .nodes()
             .into_iter()
-            .filter_map(|it| world.replica(it))
-            .any(|it| it.level() >= level::ALARMS);
-        if has_alarms && self.dice.one_in(2) {
+            .any(|it| world.replica(it).is_some());
+        if is_any_node_up && self.dice.one_in(2) {
             world.check_that_loss_shows(host).await;
             let is_raised = |at| {
                 world

@@ -83,7 +83,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         8 => Command::RemoveDomain {
             domain: domain(choices),
         },
-        9 => bootstrap(level::FIRST),
+        9 => bootstrap(level::NEWEST - 1),
         10 => Command::Invite {
             token_id: [choices.byte() % 4; 16],
             secret_hash: [choices.byte() % 2; 32],
@@ -222,7 +222,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             drained: choices.flag(),
         },
         33 => Command::RaiseLevel {
-            level: choices.below(u64::from(level::NEWEST) + 1) as u32,
+            level: level::NEWEST - choices.below(2) as u32,
             members: (0..choices.below(4)).map(|_| node(choices, log)).collect(),
         },
         34 => Command::RenewReceiveSession {

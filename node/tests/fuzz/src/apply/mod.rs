@@ -27,14 +27,16 @@ const ENTRIES_MAX: u64 = 120;
 /// Applies commands and times that the bytes choose, and the bytes themselves if they decode as an entry.
 pub fn apply(data: &[u8]) {
     let mut log = Log::default();
-    if let Ok(batch) = Batch::decode(data) {
+    if let Ok(batch) = Batch::decode(data)
+        && !batch.commands.iter().any(founds_below_previous_level)
+    {
         log.enter(batch);
     }
     let mut log = Log::default();
     let mut choices = Choices::new(data);
-    // In the cluster of an older version, `raise_level` has something to do.
-    if let Some(level) =
-        [None, Some(1), Some(level::FIRST), Some(level::NEWEST)][choices.below(4) as usize]
+    // At the previous level, `raise_level` has something to do.
+    let previous = Some(level::NEWEST - 1);
+    if let Some(level) = [None, previous, previous, Some(level::NEWEST)][choices.below(4) as usize]
     {
         log.enter(batch(START, vec![bootstrap(level)]));
     }
@@ -116,6 +118,11 @@ impl Log {
         }
         audit::audit(&self.kv);
     }
+}
+
+/// Such a log is converted, and never applied.
+fn founds_below_previous_level(command: &Command) -> bool {
+    matches!(command, Command::Bootstrap { level, .. } if *level < level::NEWEST - 1)
 }
 
 /// The bounce sender keeps its epoch.

@@ -1,6 +1,6 @@
 use holdfast_fixtures::ledger::{TestState, bootstrap, envelope};
 use holdfast_ledger::{
-    Batch, Command, Disposal, MemoryKv, NOTIFICATIONS_PER_HOUR, Reply, apply_batch,
+    Batch, Command, Disposal, MemoryKv, NOTIFICATIONS_PER_HOUR, Reply, apply_batch, level,
 };
 use holdfast_mail::{Authentication, Envelope};
 
@@ -17,12 +17,12 @@ struct Ledger {
 }
 
 impl Ledger {
-    fn at(feature_level: u32) -> Self {
+    fn new() -> Self {
         let mut ledger = Self {
             kv: MemoryKv::new(),
             index: 0,
         };
-        ledger.enter(bootstrap(feature_level));
+        ledger.enter(bootstrap(level::NEWEST));
         ledger.enter(TestState::new_domain("example.org"));
         ledger
     }
@@ -76,7 +76,7 @@ impl Ledger {
 
 #[test]
 fn what_is_over_the_limit_of_an_address_is_merged_at_the_end_of_the_hour() {
-    let mut ledger = Ledger::at(level::FATES);
+    let mut ledger = Ledger::new();
     for number in 0..SINGLE + MERGED_MAX + 5 {
         ledger.bounce("ann@a.example", "none");
         if number < SINGLE + 3 {
@@ -91,7 +91,7 @@ fn what_is_over_the_limit_of_an_address_is_merged_at_the_end_of_the_hour() {
 
 #[test]
 fn a_merged_notification_waits_until_all_its_senders_are_checked() {
-    let mut ledger = Ledger::at(level::FATES);
+    let mut ledger = Ledger::new();
     for _ in 0..SINGLE + 2 {
         ledger.bounce("ann@a.example", "none");
     }
@@ -105,7 +105,7 @@ fn a_merged_notification_waits_until_all_its_senders_are_checked() {
 
 #[test]
 fn senders_that_wait_for_the_dns_keep_no_other_from_its_notification() {
-    let mut ledger = Ledger::at(level::FATES);
+    let mut ledger = Ledger::new();
     for number in 0..ROWS_MAX + 1 {
         ledger.bounce(&format!("s{number}@silent.example"), "temperror");
     }
@@ -119,12 +119,4 @@ fn senders_that_wait_for_the_dns_keep_no_other_from_its_notification() {
     let kind = Kind::Failed;
     let about = vec![last];
     assert_eq!(second.ready, [Notification { kind, about }]);
-}
-
-#[test]
-fn before_the_upgrade_is_finalized_no_sender_is_checked_again() {
-    let mut ledger = Ledger::at(level::FATES - 1);
-    ledger.bounce("ann@silent.example", "temperror");
-    let found = Finder::default().search(&ledger.kv, START).unwrap();
-    assert_eq!((found.ready.len(), found.unchecked.len()), (1, 0));
 }

@@ -21,9 +21,7 @@ mod tests;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{
-    AnswerLog, Command, KvError, KvRead, LONG_WAIT, Policy, Probation, Seq, level,
-};
+use holdfast_ledger::{AnswerLog, Command, KvError, KvRead, LONG_WAIT, Policy, Probation, Seq};
 use holdfast_mail::{Domain, Envelope, Proof, Timestamp, mutant};
 
 pub use holdup::Holdup;
@@ -167,13 +165,11 @@ impl<'a> RealMail<'a> {
         })
     }
 
-    /// Whether the expiry of this queued message raises no alert. Below feature level 10 it always raises one.
+    /// Whether the expiry of this queued message raises no alert.
     pub fn expires_quietly(&self, row: QueueEntry) -> Result<bool, KvError> {
         let needs_a_person =
             holdup::is_refused(&row) && self.policy.probation == Probation::Endless;
-        Ok(!needs_a_person
-            && query::level(self.view)? >= level::ANSWER_LOG
-            && self.judge(row)?.is_some_and(|it| it.is_routine()))
+        Ok(!needs_a_person && self.judge(row)?.is_some_and(|it| it.is_routine()))
     }
 
     /// Whether the primary has accepted a message that came into the cluster after this one.

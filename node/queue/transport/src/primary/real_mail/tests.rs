@@ -1,5 +1,5 @@
 use holdfast_fixtures::ledger::{TestState, domain, envelope};
-use holdfast_ledger::{AttemptResult, AttemptStatus, Disposal, PolicyChange};
+use holdfast_ledger::{AttemptResult, AttemptStatus, Disposal, PolicyChange, level};
 use holdfast_mail::{Address, Authentication, MessageId, ReversePath};
 
 use super::*;
