@@ -58,14 +58,10 @@ pub enum Fix {
     RepeatToFinish,
     /// Repeat the request, and confirm that queued mail should expire.
     ExpireNow,
-    /// Repeat the request, and confirm that the recipients should be removed.
-    ConfirmRemoval,
     /// Ask an operator to allow private addresses.
     AllowPrivate,
     /// Cancel the order that has this name.
     CancelOrder(Domain),
-    /// Finalize the upgrade, so that finished mail is kept.
-    KeepFinishedMail,
     /// Wait until the node has opened its data.
     AwaitStart,
     /// Nothing is left to do, and `why` says so in a whole sentence.

@@ -26,15 +26,9 @@ impl Error {
             (Some(Fix::AwaitStart), _) => "check whether it has continued: holdfast status",
             (Some(Fix::RepeatToFinish), _) => "run the same command again",
             (Some(Fix::ExpireNow), _) => "if that mail should expire, add --expire-now",
-            (Some(Fix::ConfirmRemoval), _) => {
-                "check the export; if the names should go, add --confirm-removal"
-            }
             (Some(Fix::CancelOrder(name)), _) => &format!(
                 "if that is not the domain's owner, cancel the order: holdfast domain remove {name}"
             ),
-            (Some(Fix::KeepFinishedMail), _) => {
-                "holdfast cluster finalize-upgrade; until then, `holdfast mail trace` shows what happened to mail"
-            }
         };
         Advised::new(why, fix)
     }

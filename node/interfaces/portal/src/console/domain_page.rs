@@ -71,7 +71,7 @@ pub(super) async fn show(
         Err(error) => return Err(error.into()),
     };
     let outages = match report::outages(&console.cluster, &name) {
-        // A domain that is only ordered has no outages. Nor has a cluster whose upgrade is not finalized.
+        // A domain that is only ordered has no outages.
         Err(error) if error.reason.is_some() => Vec::new(),
         list => list?,
     };

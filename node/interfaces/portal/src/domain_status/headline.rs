@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_ledger::query::DomainRecord;
 use holdfast_ledger::{KvError, WhileUp};
-use holdfast_mail::released::without_error_numbers;
+use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_operations::domains::explain::demand_fix;
 use holdfast_operations::domains::state::{Audience, Colour, Kind, Problem};
@@ -350,7 +350,8 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<Sentence> {
     }
     // While bounced mail is listed, `other_problems.rs` reports it.
     let is_listed = status.tally.finished.bounced > 0;
-    if let Some(bounced) = status.bounced.filter(|it| it.messages > 0 && !is_listed) {
+    let bounced = status.bounced;
+    if bounced.messages > 0 && !is_listed {
         let messages = count(bounced.messages, "message");
         let bounces = format!(", {messages} bounced to the sender.");
         points.push(Sentence::from("Since ") + bounced.since + bounces);

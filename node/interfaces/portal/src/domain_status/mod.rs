@@ -45,12 +45,11 @@ pub(super) struct DomainStatus {
     pub(super) quota_usage: Counts,
     /// The recipients that got a fate this month.
     pub(super) fates: FateCounts,
-    /// Usage is counted, and no mail of this month or the last has ended undelivered.
+    /// No mail of this month or the last has ended undelivered.
     pub(super) has_only_delivered: bool,
     pub(super) grace: Option<Grace>,
     pub(super) loss: Option<Loss>,
-    /// `None`: the cluster does not count usage yet.
-    pub(super) bounced: Option<Bounced>,
+    pub(super) bounced: Bounced,
     /// Whether the primary is reachable. `None`: it was not probed, or mail leaves only in receive sessions.
     pub(super) reach: Option<Reach>,
     /// Recipients whose mail the primary has accepted since it is up again.
@@ -79,16 +78,14 @@ pub(super) struct Bounced {
 }
 
 impl Bounced {
-    fn read(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Option<Self>, KvError> {
-        let Some(counted_since) = query::usage_since(view)? else {
-            return Ok(None);
-        };
+    fn read(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Self, KvError> {
+        let counted_since = query::usage_since(view)?.unwrap_or_default();
         let month = Month::containing(now);
         let usage = query::own_usage(view, domain, month)?;
-        Ok(Some(Self {
+        Ok(Self {
             messages: usage.map_or(0, |usage| usage.returned.messages),
             since: counted_since.max(month.start()),
-        }))
+        })
     }
 }
 
@@ -117,7 +114,7 @@ fn has_only_delivered(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Res
             return Ok(false);
         }
     }
-    Ok(query::usage_since(view)?.is_some())
+    Ok(true)
 }
 
 impl DomainStatus {

@@ -270,17 +270,11 @@ impl Form {
         }
     }
 
-    /// The indices of the attachments to forward. A form from an older node has one checkbox for all of them.
+    /// The indices of the attachments to forward.
     pub(super) fn ticked(&self) -> Vec<usize> {
-        let is_older = self.origin.is_empty();
-        (0..OFFERED_MAX)
-            .filter(|at| {
-                is_older
-                    || self
-                        .offered
-                        .get(*at)
-                        .is_some_and(|(_, is_ticked)| *is_ticked)
-            })
+        let offered = self.offered.iter().enumerate();
+        offered
+            .filter_map(|(at, (_, is_ticked))| is_ticked.then_some(at))
             .collect()
     }
 

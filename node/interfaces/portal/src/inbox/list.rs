@@ -266,9 +266,7 @@ impl List<'_> {
         Ok(Entry {
             row: row.clone(),
             link: self.visitor.frame().link(link),
-            is_unread: !is_read
-                && sent.is_none()
-                && self.portal.cluster.level() >= holdfast_ledger::level::PEOPLE,
+            is_unread: !is_read && sent.is_none(),
             is_answered,
             alias: self.alias(row).unwrap_or_default(),
             sent,

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_context::history;
 use holdfast_ledger::customers::inbox::GUESSES_MAX;
 use holdfast_ledger::query::GuessedKey;
-use holdfast_ledger::{Command, Refusal, level, query};
+use holdfast_ledger::{Command, Refusal, query};
 use holdfast_mail::Domain;
 use holdfast_operations::Person;
 use holdfast_operations::inbox_links::{self, company, note_link};
@@ -71,9 +71,7 @@ struct Page {
     browser: String,
     problem: Option<Refusal>,
     has_inbox: bool,
-    /// The feature level has issuers.
-    offers_company: bool,
-    /// The domain of the address has one.
+    /// The domain of the address has an issuer.
     has_issuer: bool,
 }
 
@@ -103,7 +101,6 @@ fn page(
     let frame = Frame::of_inbox_sign_in();
     render(&Page {
         frame,
-        offers_company: portal.cluster.level() >= level::SINGLE_SIGN_ON,
         has_issuer: domain_with_issuer(portal, &link.address)?.is_some(),
         link,
         browser,
@@ -272,7 +269,7 @@ async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<
     };
     let found = {
         let view = portal.cluster.view();
-        match inbox_of(&view, &mailbox)?.filter(|_| portal.cluster.level() >= level::PEOPLE) {
+        match inbox_of(&view, &mailbox)? {
             Some((_, domain, inbox)) => {
                 query::link_sender_on_request(&view, &domain, &inbox, portal.cluster.time())?
                     .map(|account| (domain, inbox, account))

@@ -11,7 +11,7 @@ use holdfast_inbound::submission::{self, Authorized, HEADER_BYTES_MAX, Rejected,
 use holdfast_inbound::{Options, is_invalid, names_another_host};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::{KvError, RecipientStatus, level, query};
+use holdfast_ledger::{KvError, RecipientStatus, query};
 use holdfast_mail::content::trace::{Arrival, received};
 use holdfast_mail::{
     Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath, Writer,
@@ -201,10 +201,9 @@ async fn recipients(
         ..Recipient::new(written.from.clone())
     };
     // A bounce would name a blind copy to all who share the sender's address. The writer's lists show the failure.
-    let wants_no_bounce = written.is_from_shared && cluster.level() >= level::WRITERS;
     let mut wanted = Vec::from_iter(written.disclosed.iter().cloned().map(Recipient::new));
     wanted.extend(written.blind.iter().map(|to| Recipient {
-        notify: (wants_no_bounce && *to != written.from).then(Notify::default),
+        notify: (written.is_from_shared && *to != written.from).then(Notify::default),
         ..Recipient::new(to.clone())
     }));
     wanted.push(copy);

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::inbox::{Inbox, KEY_TIME_MAX, Key};
 use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::{Command, KvError, KvRead, Seq, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, Seq, query};
 use holdfast_mail::{Address, Domain};
 use holdfast_message::{Header, ReplyTo, reply_to};
 use holdfast_operations::Person;
@@ -314,7 +314,7 @@ impl Visitor {
         let cluster = portal.cluster.clone();
         let domain = self.domain.clone();
         spawn(async move {
-            if cluster.level() >= level::PEOPLE && cluster.has_quorum() {
+            if cluster.has_quorum() {
                 let mark = Command::MarkMail {
                     domain,
                     names,

@@ -351,7 +351,7 @@ fn not_sent(why: NotSent) -> Problem {
             Problem::Wrong("there is no room for it in your own queue, or in a recipient's; tell your administrator".to_owned())
         }
         NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::TooMuchWaits)) => Problem::Wrong(Rejected::TooMuchWaits.to_string()),
-        NotSent::Rejected(Rejected::Unreadable | Rejected::Upgrading) => Problem::Unable(why.to_string()),
+        NotSent::Rejected(Rejected::Unreadable) => Problem::Unable(why.to_string()),
         NotSent::Recipient { .. } | NotSent::Rejected(_) => Problem::Wrong(why.to_string()),
         NotSent::Unreadable(error) => error.into(),
         NotSent::NotAccepted(why) => holdfast_operations::Error::from(why).into(),

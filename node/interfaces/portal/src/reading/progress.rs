@@ -70,7 +70,7 @@ impl Recipient {
         now: Timestamp,
     ) -> Self {
         let state = match to.state {
-            // Mail from an earlier level has no record of a delivery, but a failure is listed.
+            // A delivery may have left no record, but a failure is listed.
             None if to.reason == Reason::Unlisted => return Self::delivered(&to.address),
             Some(MailState::Delivered) => return Self::delivered(&to.address),
             Some(MailState::Queued) if is_colleague => State::WithColleague,

@@ -98,9 +98,6 @@ impl From<Error> for Problem {
 
 fn text_for_customers(error: &Error) -> String {
     let fix = match (&error.fix, error.reason) {
-        (Some(Fix::KeepFinishedMail), _) => {
-            return "finished mail is kept only after your provider has finished the upgrade of this service".to_owned();
-        }
         (Some(Fix::Advice(fix)), _) => fix,
         (Some(Fix::AllowPrivate), _) => "only your provider can allow that",
         (_, Some(Refusal::AccountLocked)) => "wait, or ask your provider to unlock it",

@@ -5,7 +5,7 @@
 
 use holdfast_context::Cluster;
 use holdfast_ledger::issuer::{Issuer, IssuerId, TEXT_BYTES_MAX};
-use holdfast_ledger::{Command, KvError, level, query};
+use holdfast_ledger::{Command, KvError, query};
 use holdfast_mail::Domain;
 
 use super::oidc::{self, Identity, Registration};
@@ -39,8 +39,7 @@ impl Chooser<'_> {
     pub async fn record_test(&self, issuer: &Issuer, identity: &Identity) -> Result<(), Error> {
         let is_in_force =
             query::issuer(&self.cluster.view(), self.domain)?.is_some_and(|it| it.id == issuer.id);
-        let counts_as_use = is_in_force && self.cluster.level() >= level::ISSUER_CHECKS;
-        if issuer.is_tested && !counts_as_use || identity.mailbox(self.domain).is_err() {
+        if issuer.is_tested && !is_in_force || identity.mailbox(self.domain).is_err() {
             return Ok(());
         }
         self.execute(Command::RecordIssuerTest {

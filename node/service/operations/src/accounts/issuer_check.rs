@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, KvError, KvRead, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_system::ticker::Ticker;
 use tokio::time::sleep;
@@ -77,8 +77,7 @@ async fn check_and_record(
     domain: &Domain,
 ) -> Result<(), Error> {
     is_no_rehearsal(cluster)?;
-    let chosen = query::issuer(&cluster.view(), domain)?;
-    let Some(chosen) = chosen.filter(|_| cluster.level() >= level::ISSUER_CHECKS) else {
+    let Some(chosen) = query::issuer(&cluster.view(), domain)? else {
         return Ok(());
     };
     let at = issuer::registration(portal_url, domain, &chosen);

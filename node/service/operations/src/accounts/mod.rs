@@ -29,7 +29,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{
     Account, AccountChange, Scopes, account_name, is_account_name,
 };
-use holdfast_ledger::{Command, KvError, Reply, level, query};
+use holdfast_ledger::{Command, KvError, Reply, query};
 use holdfast_net::sign_in_limits::{Check, Secret, SignInLimits};
 use holdfast_smtp::login::{Login, Proof};
 use holdfast_smtp::reply;
@@ -341,8 +341,8 @@ async fn record_attempt(
     until: Instant,
 ) -> Result<(), NotSignedIn> {
     let (name, from) = (account.name.clone(), from.to_string());
-    let is_code = first != FirstFactor::Password && cluster.level() >= level::CODE_COUNTS;
-    let has_link = is_code && first == FirstFactor::ResetLink;
+    let is_code = first != FirstFactor::Password;
+    let has_link = first == FirstFactor::ResetLink;
     let is_locked = if has_link {
         account.are_codes_locked_for(&from, cluster.time())
     } else {

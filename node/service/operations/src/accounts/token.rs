@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{AccessToken, Account, Scopes};
-use holdfast_ledger::{level, query};
+use holdfast_ledger::query;
 use holdfast_mail::Timestamp;
 use holdfast_smtp::login::Proof;
 
@@ -31,10 +31,8 @@ impl NewToken {
         scopes: Scopes,
         valid_for: Option<Duration>,
         now: Timestamp,
-        feature_level: u32,
     ) -> Result<Self, Error> {
         let (text, id, secret_hash) = draw()?;
-        let has_key = scopes.fetch && feature_level >= level::CRAM_KEYS;
         Ok(Self {
             token: AccessToken {
                 id,
@@ -42,7 +40,7 @@ impl NewToken {
                 scopes,
                 label: label.to_owned(),
                 expires_at: valid_for.map(|span| now.plus(span)),
-                cram_key: has_key.then(|| cram::key(&text)),
+                cram_key: scopes.fetch.then(|| cram::key(&text)),
             },
             text,
         })
@@ -144,7 +142,7 @@ mod tests {
             ..Scopes::default()
         };
         let hour = Some(Duration::from_secs(3600));
-        let made = NewToken::draw("backup", read, hour, Timestamp(0), level::NEWEST).unwrap();
+        let made = NewToken::draw("backup", read, hour, Timestamp(0)).unwrap();
         let (id, secret) = parse(&made.text).unwrap();
         assert_eq!(id, made.token.id);
         assert_eq!(*blake3::hash(&secret).as_bytes(), made.token.secret_hash);
@@ -165,18 +163,17 @@ mod tests {
             fetch: false,
             ..Scopes::ALL
         };
-        let has_key = |scopes, level| {
-            let made = NewToken::draw("", scopes, None, Timestamp(0), level).unwrap();
+        let has_key = |scopes| {
+            let made = NewToken::draw("", scopes, None, Timestamp(0)).unwrap();
             made.token.cram_key.is_some()
         };
-        assert!(has_key(fetch, level::CRAM_KEYS));
-        assert!(!has_key(fetch, level::CRAM_KEYS - 1));
-        assert!(!has_key(others, level::NEWEST));
+        assert!(has_key(fetch));
+        assert!(!has_key(others));
     }
 
     #[test]
     fn a_damaged_token_is_not_read() {
-        let made = NewToken::draw("", Scopes::ALL, None, Timestamp(0), level::NEWEST).unwrap();
+        let made = NewToken::draw("", Scopes::ALL, None, Timestamp(0)).unwrap();
         for text in [
             "",
             "holdfast_",

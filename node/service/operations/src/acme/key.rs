@@ -7,12 +7,11 @@
 
 use holdfast_ledger::members::acme::{AcmeIssued, AcmeNextKey};
 use holdfast_ledger::query::{self, Acme};
-use holdfast_ledger::{KvError, KvRead, level};
+use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::Timestamp;
 use holdfast_net::authority::{self, AuthorityError};
 
-/// The TLSA records of some hosts. There are none before [`level::NEXT_KEYS`]: an older node that leads makes a new key
-/// for each certificate, and senders would refuse a host whose records name another key.
+/// The TLSA records of some hosts.
 #[derive(Debug, Default)]
 pub struct TlsaRecords {
     /// The records for the current key. Empty: no certificate was ordered yet.
@@ -23,9 +22,6 @@ pub struct TlsaRecords {
 
 impl TlsaRecords {
     pub fn read(kv: &dyn KvRead, hosts: &[String]) -> Result<Self, KvError> {
-        if query::level(kv)? < level::NEXT_KEYS {
-            return Ok(Self::default());
-        }
         let lines = |key: &str| lines(key, hosts).map_err(|error| KvError(error.to_string()));
         let issued = query::ordered(kv)?;
         let next = query::acme(kv)?.and_then(|acme| acme.next_key);
@@ -71,13 +67,12 @@ pub(super) fn for_order(
 #[cfg(test)]
 mod tests {
     use holdfast_ledger::members::acme::{AcmeChange, AcmeDirectory};
-    use holdfast_ledger::{Batch, Command, Member, MemoryKv, Reply, apply_batch};
+    use holdfast_ledger::{Batch, Command, Member, MemoryKv, Reply, apply_batch, level};
     use holdfast_mail::NodeId;
 
     use super::*;
 
-    /// A cluster at this feature level, with a certificate.
-    fn cluster_at(level: u32) -> MemoryKv {
+    fn cluster_with_certificate() -> MemoryKv {
         let url = "https://ca.example".to_owned();
         let directory = AcmeDirectory {
             url: url.clone(),
@@ -101,7 +96,7 @@ mod tests {
                 smtp_name: "mx1.example".to_owned(),
                 smtp_address: String::new(),
             },
-            level,
+            level: level::NEWEST,
         };
         let changes = [AcmeChange::Use(directory), AcmeChange::Issued(issued)];
         let changes = changes.map(|change| Command::Acme { change });
@@ -118,11 +113,10 @@ mod tests {
     }
 
     #[test]
-    fn there_are_no_records_while_an_older_node_may_change_the_key() {
+    fn an_ordered_certificate_has_a_record_for_its_host() {
         let hosts = ["mx1.example".to_owned()];
-        let records = |level| TlsaRecords::read(&cluster_at(level), &hosts).unwrap().now;
-        assert_eq!(records(level::NEXT_KEYS).len(), 1);
-        assert!(records(level::NEXT_KEYS - 1).is_empty());
+        let records = TlsaRecords::read(&cluster_with_certificate(), &hosts).unwrap();
+        assert_eq!(records.now.len(), 1);
     }
 
     #[test]

@@ -36,7 +36,7 @@ use futures::future::BoxFuture;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::acme::{ACME_WHY_BYTES_MAX, AcmeChange};
-use holdfast_ledger::{Command, KvError, Reply, level, query};
+use holdfast_ledger::{Command, KvError, Reply};
 use holdfast_net::dns::Resolver;
 use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
@@ -93,9 +93,7 @@ async fn order_if_due(cluster: &Cluster, resolver: &Arc<Resolver>) -> Result<(),
     let Some(plan) = current_plan()? else {
         return Ok(());
     };
-    if query::level(&cluster.view())? >= level::PORTAL_NAMES {
-        portal::record_names(cluster, &plan).await;
-    }
+    portal::record_names(cluster, &plan).await;
     let due = current_plan()?.filter(|it| it.due_at() <= now());
     if let Some(plan) = due {
         try_to_order(cluster, resolver, &plan).await;

@@ -154,40 +154,10 @@ fn set_policy(
     mut change: PolicyChange,
 ) -> Result<Option<Command>, Error> {
     let old = query::policy(&cluster.view(), domain)?;
-    // Without the fields that change nothing, nodes of an older version understand the command.
     change.at_host.take_if(|at_host| !*at_host && !old.at_host);
-    if cluster.level() < level::DEFER_UNLISTED {
-        change.defer_unlisted.take_if(|defers| *defers);
-    }
     if cluster.level() < level::EXPLICIT_CHOICES {
+        // Nodes of level 10 do not know this field, so it is left out if it changes nothing.
         change.ask_primary.take_if(|asks| *asks == old.ask_primary);
-    }
-    if cluster.level() < level::ALLOWANCES {
-        change
-            .send_recipients
-            .take_if(|new| Some(*new) == old.send_recipients);
-    }
-    if cluster.level() < level::PEOPLE {
-        change.keep_readable.take_if(|is_kept| *is_kept);
-    }
-    if cluster.level() < level::MX_NAMES {
-        change.first_mx.take_if(|first_mx| !*first_mx);
-    }
-    if cluster.level() < level::SELF_SERVICE {
-        change.server_change_ms.take_if(|wait| *wait == 0);
-    }
-    if cluster.level() < level::EVENTS {
-        let old = old.complete().notify_after_ms;
-        change.notify_after_ms.take_if(|new| Some(*new) == old);
-    }
-    if cluster.level() < level::FATES {
-        let old = old.complete();
-        for (new, old) in [
-            (&mut change.keep_finished_ms, old.keep_finished_ms),
-            (&mut change.keep_delivered_ms, old.keep_delivered_ms),
-        ] {
-            new.take_if(|new| Some(*new) == old);
-        }
     }
     let domain = domain.clone();
     Ok((change != PolicyChange::default()).then_some(Command::SetPolicy { domain, change }))

@@ -144,7 +144,7 @@ impl Plan<'_> {
             (None, Some(record)) => record.primary.port,
             (None, None) => return Err(Refusal::UnknownDomain.into()),
         };
-        // Below level 8, the ledger would refuse the primary, but still apply the route.
+        // The ledger checks this too, but a dry run does not reach the ledger.
         if self.primary.is_some() && query::is_erasing(view, domain)? {
             return Err(Refusal::Erasing.into());
         }
@@ -176,10 +176,9 @@ impl Plan<'_> {
             domain: domain.clone(),
             route: route.clone(),
         });
-        let has_one_command = query::level(view)? >= level::PRIMARY_WITH_ROUTE;
         let commands = match self.primary {
             None => Vec::from_iter(set_route),
-            Some((primary, _)) if set_route.is_some() && has_one_command => {
+            Some((primary, _)) if set_route.is_some() => {
                 vec![Command::SetPrimary {
                     domain: domain.clone(),
                     primary,
@@ -189,13 +188,12 @@ impl Plan<'_> {
                 }]
             }
             Some((primary, _)) => {
-                let set_domain = Command::SetDomain {
+                vec![Command::SetDomain {
                     domain: domain.clone(),
                     primary,
                     must_be_new: self.must_be_new,
                     must_exist: self.must_exist,
-                };
-                [set_domain].into_iter().chain(set_route).collect()
+                }]
             }
         };
         Ok(Planned {
@@ -213,8 +211,8 @@ mod tests {
     use super::*;
 
     /// `a.example` has a login for its old server.
-    fn state(level: u32) -> TestState {
-        let mut state = TestState::at_level(level);
+    fn state() -> TestState {
+        let mut state = TestState::at_level(level::NEWEST);
         state.add("a.example");
         let route = Route {
             tls: RouteTls::Required,
@@ -239,24 +237,19 @@ mod tests {
     }
 
     #[test]
-    fn primary_and_route_are_planned_together_in_commands_that_all_nodes_know() {
+    fn primary_and_route_are_planned_together_in_one_command() {
         let no_login = RouteChange {
             login: Some(None),
             ..RouteChange::default()
         };
-        for (level, verbs) in [
-            (7, "[<set_domain>, <set_route>]"),
-            (level::NEWEST, "[<set_primary>]"),
-        ] {
-            let planned = plan(&state(level), 25, no_login.clone()).unwrap();
-            assert_eq!(format!("{:?}", planned.commands), verbs);
-            assert_eq!(format!("{:?}", planned.new), "host, smtp, tls required");
-        }
+        let planned = plan(&state(), 25, no_login).unwrap();
+        assert_eq!(format!("{:?}", planned.commands), "[<set_primary>]");
+        assert_eq!(format!("{:?}", planned.new), "host, smtp, tls required");
     }
 
     #[test]
     fn a_login_ends_with_its_host_and_a_new_one_needs_a_verified_server() {
-        let state = state(level::NEWEST);
+        let state = state();
         assert_eq!(
             plan(&state, 25, RouteChange::default()).unwrap().new.login,
             None
@@ -307,9 +300,9 @@ mod tests {
             lmtp: Some(true),
             ..RouteChange::default()
         };
-        assert!(plan(&state(7), 25, in_clear).is_err());
-        assert!(plan(&state(7), 25, lmtp.clone()).is_err());
-        assert!(plan(&state(7), 24, lmtp).is_ok());
+        assert!(plan(&state(), 25, in_clear).is_err());
+        assert!(plan(&state(), 25, lmtp.clone()).is_err());
+        assert!(plan(&state(), 24, lmtp).is_ok());
     }
 
     #[test]
@@ -322,7 +315,7 @@ mod tests {
             must_be_new: true,
             must_exist: false,
         };
-        let refused = plan.against(&state(7).kv).err();
+        let refused = plan.against(&state().kv).err();
         assert_eq!(refused.unwrap().reason, Some(Refusal::DomainExists));
     }
 }

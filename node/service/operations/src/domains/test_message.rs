@@ -14,7 +14,7 @@ use holdfast_context::{Cluster, history};
 use holdfast_ledger::customers::inbox::Reading;
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Command, Disposal, KvError, KvRead, level};
+use holdfast_ledger::{Command, Disposal, KvError, KvRead};
 use holdfast_mail::{
     Address, Authentication, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient,
     ReversePath, Timestamp,
@@ -90,7 +90,7 @@ pub fn send<'a>(
         let mut tested = send_one(cluster, record, &to, Writer::External).await?;
         let id = tested.message;
         let may_write = query::policy(&cluster.view(), &record.name)?.reading != Reading::Forbidden;
-        if tested.outcome == Outcome::Accepted && may_write && cluster.level() >= level::FATES {
+        if tested.outcome == Outcome::Accepted && may_write {
             let own = send_one(cluster, record, &to, Writer::Internal).await?;
             if matches!(own.outcome, Outcome::Refused | Outcome::Queued) {
                 remove(cluster, person, record, own.message).await?;

@@ -44,7 +44,7 @@ use holdfast_context::fault_injector::DRILL_LEASE;
 use holdfast_ledger::members::drill::{
     DRILL_DOMAIN, Drill, DrillReport, DrillSchedule, DrillVerdict, drills, schedules,
 };
-use holdfast_ledger::{Command, Effect, KvError, Reply, level};
+use holdfast_ledger::{Command, Effect, KvError, Reply};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_net::dns::Resolver;
 use holdfast_system::spawn;
@@ -234,12 +234,7 @@ impl DrillScheduler {
         schedule: DrillSchedule,
         not_run: Option<String>,
     ) -> bool {
-        // Older versions do not store the reason.
-        let not_run_is_stored = self.cluster.level() >= level::DRILL_TIMES;
-        let mut next = schedule::moved_on(schedule, now(), not_run);
-        if !not_run_is_stored {
-            (next.not_run, next.not_run_at_ms) = (String::new(), 0);
-        }
+        let next = schedule::moved_on(schedule, now(), not_run);
         let command = Command::ScheduleDrill {
             name: name.to_owned(),
             schedule: Some(next),

@@ -8,7 +8,6 @@ use futures::future::BoxFuture;
 use holdfast_cluster::membership::Fitness;
 use holdfast_context::Cluster;
 use holdfast_context::rank::rank;
-use holdfast_ledger::level;
 use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_ledger::members::drill::{
     DRILL_DOMAIN, DRILL_RATE_MAX, DRILL_TIME_MAX, Drill, DrillKind, DrillPlan, KINDS,
@@ -61,10 +60,6 @@ pub fn make<'a>(
             let why = "the cluster has no quorum now, and this is a real failure";
             let fix = "see which nodes do not answer: holdfast cluster status";
             return Err(Error::conflict(why).operator_fix(fix));
-        }
-        if request.kind == DrillKind::NodeBlocked && cluster.level() < level::BLOCKS {
-            let why = "the mail of a refused node moves to another one only after the upgrade is finalized";
-            return Err(Error::conflict(why).operator_fix("holdfast cluster finalize-upgrade"));
         }
         let nodes: Vec<Candidate> = Fitness::of_all(&reports)
             .map(|(report, fitness)| {

@@ -5,17 +5,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::customers::allowance::mailing::{
-    MAILS_PER_ADDRESS, Mailbox, Mailing, Purpose,
-};
+use holdfast_ledger::customers::allowance::mailing::{Mailbox, Mailing, Purpose};
 use holdfast_ledger::customers::inbox::{Inbox, LinkState, NEW_KEYS_MAX, USUAL_END};
-use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
 use holdfast_mail::{Address, Domain, Timestamp};
-use holdfast_net::rate_limit::RateLimit;
 use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -23,12 +19,6 @@ use tokio::task::JoinHandle;
 use super::LinkLifetime;
 use super::message::{Mailer, Occasion, Prepared};
 use crate::{Error, Person};
-
-const DAY: Duration = Duration::from_secs(24 * 3600);
-
-/// Below `level::MAILING_LIMITS`, each node counts the mails to an address itself.
-#[derive(Default)]
-struct MailedHere(Mutex<RateLimit<(Domain, Purpose, Mailbox)>>);
 
 /// A lock for each domain whose links this node is mailing. A double click then mails no link twice.
 #[derive(Default)]
@@ -163,7 +153,7 @@ fn select(
     let mut allowed = Vec::new();
     let mut mailed = Mailed::default();
     for name in mailboxes(view, domain, whom, now)? {
-        match check(cluster, view, domain, &name, Purpose::Link, &mut limits)? {
+        match check(view, domain, &name, &mut limits)? {
             Ok(address) => allowed.push((name, address)),
             Err(Refusal::NoLinkByMail) => {
                 mailed.leave_out(&name, "the page of each person says what is needed first")
@@ -208,11 +198,9 @@ fn mailboxes(
 
 /// Counts a link for the mailbox `name`, and returns the private address, or why no link may be mailed.
 fn check(
-    cluster: &Cluster,
     view: &dyn KvRead,
     domain: &Domain,
     name: &str,
-    purpose: Purpose,
     limits: &mut Mailing,
 ) -> Result<Result<Address, Refusal>, KvError> {
     let private = match query::inbox(view, domain, name)? {
@@ -222,33 +210,16 @@ fn check(
     let Some(address) = private.and_then(|it| Address::from_stored(&it.address).ok()) else {
         return Ok(Err(Refusal::NoLinkByMail));
     };
-    let mailbox = Mailbox::from_address(&address);
-    if let Err(refusal) = limits.add(view, mailbox)? {
-        return Ok(Err(refusal));
-    }
-    let key = (domain.clone(), purpose, mailbox);
-    let is_within = query::level(view)? >= level::MAILING_LIMITS
-        || RateLimit::within(
-            &cluster.cache::<MailedHere>().0,
-            key,
-            DAY,
-            MAILS_PER_ADDRESS,
-        );
-    Ok(is_within
-        .then_some(address)
-        .ok_or(Refusal::TooMuchForAddress))
+    let counted = limits.add(view, Mailbox::from_address(&address))?;
+    Ok(counted.map(|()| address))
 }
 
 fn add_keys(
     mailer: &Mailer<'_>,
     account: &str,
-    mut prepared: Prepared,
+    prepared: Prepared,
     expires_at: Timestamp,
 ) -> Command {
-    if mailer.cluster.level() < level::PEOPLE_LIST {
-        prepared.messages.clear();
-        prepared.addresses.clear();
-    }
     Command::AddMailedKeys {
         domain: mailer.domain.clone(),
         account: account.to_owned(),
@@ -271,9 +242,9 @@ pub fn mail_on_request<'a>(
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
         let address = {
-            let (view, purpose) = (cluster.view(), Purpose::RequestedLink);
-            let mut limits = Mailing::new(&view, domain, purpose, cluster.time())?;
-            check(cluster, &view, domain, &inbox.name, purpose, &mut limits)??
+            let view = cluster.view();
+            let mut limits = Mailing::new(&view, domain, Purpose::RequestedLink, cluster.time())?;
+            check(&view, domain, &inbox.name, &mut limits)??
         };
         let person = Person {
             who: super::VISITOR.to_owned(),

@@ -24,7 +24,6 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::Cluster;
 use holdfast_context::history::trace_event;
 use holdfast_ledger::customers::inbox::{KEY_TIME_MAX, KEY_TIME_USUAL, USUAL_END};
-use holdfast_ledger::level;
 use holdfast_mail::{Domain, Timestamp};
 
 use crate::{Error, Person};
@@ -76,7 +75,7 @@ impl LinkLifetime {
         let now = cluster.time_for_tokens().await?;
         Ok(Self {
             until: now.plus(time.min(KEY_TIME_MAX)),
-            is_prolonged: hours == 0 && cluster.level() >= level::PEOPLE,
+            is_prolonged: hours == 0,
         })
     }
 

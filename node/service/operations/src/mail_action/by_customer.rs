@@ -3,8 +3,7 @@
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::allowance::{Allowance, Bound};
-use holdfast_ledger::{DISPOSE_MAX, Disposal, KvError, State, level, query};
-use holdfast_mail::readable::count_is;
+use holdfast_ledger::{DISPOSE_MAX, Disposal, KvError, State, query};
 use holdfast_mail::{Domain, MessageId};
 
 use super::{Action, ActionResult, Selection};
@@ -61,8 +60,7 @@ impl Action {
     }
 }
 
-/// Runs an action on the mail of `domain`. Below feature level 6 an action cannot select recipients by state, so it is
-/// refused if it would also change recipients in another list.
+/// Runs an action on the mail of `domain`.
 pub fn run<'a>(
     cluster: &'a Cluster,
     person: &'a Person,
@@ -75,21 +73,6 @@ pub fn run<'a>(
             return Err(Error::wrong(
                 "mail can be purged only while the finished mail that is kept is as large as the quota",
             ));
-        }
-        if cluster.level() < level::FATES {
-            let dry_run = Action {
-                dry_run: true,
-                ..action.clone()
-            };
-            let trial = super::run(cluster, person, &dry_run, Some(domain), selection.clone());
-            let left = trial.await?.needs_upgrade;
-            if left > 0 {
-                return Err(Error::wrong(format!(
-                    "{} also for recipients in another list, and the action would change these too. It is possible \
-                     when your provider has finished the upgrade of this service",
-                    count_is(left, "message")
-                )));
-            }
         }
         super::run(cluster, person, action, Some(domain), selection).await
     })

@@ -15,7 +15,7 @@ mod tests;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, Disposal, Refusal, Reply, State, level};
+use holdfast_ledger::{Command, Disposal, Refusal, Reply, State};
 use holdfast_mail::{Domain, MessageId};
 
 use crate::mail_search::MailFilter;
@@ -51,8 +51,6 @@ pub struct ActionResult {
     pub bytes: u64,
     /// Messages that were not redelivered, because their content is gone.
     pub without_content: u64,
-    /// Messages that were skipped, because below level 6 a command would also change rows that are not selected.
-    pub needs_upgrade: u64,
     /// Messages that a search found and did not bounce, because their sender may be forged.
     pub forged: u64,
     /// Messages that were skipped, because they also have recipients that were not named.
@@ -61,12 +59,6 @@ pub struct ActionResult {
     pub shared_ids: Vec<MessageId>,
     /// Who the selected mail is from and for.
     pub sample: MailSample,
-}
-
-/// The error for an action on finished mail below [`level::FATES`], where none is kept.
-pub fn needs_upgrade() -> Error {
-    Error::conflict("the cluster keeps finished mail only after its upgrade is finalized")
-        .with(crate::Fix::KeepFinishedMail)
 }
 
 /// The action with this word, as in `holdfast mail hold`.
@@ -90,8 +82,7 @@ pub fn run<'a>(
             // New mail is left out, because it could keep the search going.
             filter.received_before = filter.received_before.or(Some(cluster.ledger_now()));
         }
-        let has_fates = cluster.level() >= level::FATES;
-        let mut plan = Plan::new(action, only, selection, has_fates)?;
+        let mut plan = Plan::new(action, only, selection)?;
         let mut done = ActionResult::default();
         // A retired domain is reported at the end, so that the mail of the other domains is still redelivered.
         let mut retired = None;
@@ -178,9 +169,9 @@ impl Action {
             domain: piece.domain,
             how: self.how,
             messages: piece.messages,
-            queued: piece.scope.queued,
+            queued: false,
             by: self.by.clone(),
-            states: piece.scope.states,
+            states: piece.states,
         }
     }
 }

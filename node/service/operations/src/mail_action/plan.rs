@@ -15,8 +15,6 @@ pub(super) struct Plan {
     how: Disposal,
     /// Its states are those that the action changes.
     filter: MailFilter,
-    /// The cluster has level 6, where a command names the states that it changes.
-    has_fates: bool,
     source: Source,
 }
 
@@ -33,16 +31,10 @@ enum Source {
 #[derive(Debug)]
 pub(super) struct Piece {
     pub(super) domain: Domain,
-    pub(super) scope: Scope,
+    /// The states of the recipients that the command changes.
+    pub(super) states: Vec<State>,
     pub(super) messages: Vec<MessageId>,
     pub(super) bytes: u64,
-}
-
-/// The fields of `Command::Dispose` that say which recipients it changes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Scope {
-    pub(super) states: Vec<State>,
-    pub(super) queued: bool,
 }
 
 impl Plan {
@@ -50,12 +42,8 @@ impl Plan {
         action: &Action,
         only: Option<&Domain>,
         selection: Selection,
-        has_fates: bool,
     ) -> Result<Self, Error> {
         let how = action.how;
-        if how.is_for_finished_mail() && !has_fates {
-            return Err(super::needs_upgrade());
-        }
         let states = match (&action.states[..], how) {
             ([], Disposal::Discard | Disposal::Bounce) => vec![State::Refused],
             ([], Disposal::Redeliver) => State::UNDELIVERED.to_vec(),
@@ -89,7 +77,6 @@ impl Plan {
         Ok(Self {
             how,
             filter,
-            has_fates,
             source,
         })
     }
@@ -105,7 +92,7 @@ impl Plan {
             return Ok(None);
         };
         let is_search = matches!(self.source, Source::Search(_));
-        let mut pieces: BTreeMap<(Domain, Scope), Vec<&MailRow>> = BTreeMap::new();
+        let mut pieces: BTreeMap<(Domain, Vec<State>), Vec<&MailRow>> = BTreeMap::new();
         for shown in rows.chunk_by(|a, b| (a.id, &a.domain) == (b.id, &b.domain)) {
             let message = &shown[0];
             match self.how {
@@ -122,19 +109,17 @@ impl Plan {
                 Disposal::Bounce if is_search && shown.iter().any(may_be_forged) => {
                     result.forged += 1;
                 }
-                _ => match self.scope(view, shown)? {
-                    Some(scope) => {
-                        let piece = pieces.entry((message.domain.clone(), scope));
-                        piece.or_default().push(message);
-                        shown.iter().for_each(|row| result.sample.add(row));
-                    }
-                    None => result.needs_upgrade += 1,
-                },
+                _ => {
+                    let states = self.changed_states(view, shown)?;
+                    let piece = pieces.entry((message.domain.clone(), states));
+                    piece.or_default().push(message);
+                    shown.iter().for_each(|row| result.sample.add(row));
+                }
             }
         }
-        let piece = |((domain, scope), rows): (_, Vec<&MailRow>)| Piece {
+        let piece = |((domain, states), rows): (_, Vec<&MailRow>)| Piece {
             domain,
-            scope,
+            states,
             messages: rows.iter().map(|row| row.id).collect(),
             bytes: rows.iter().map(|row| row.bytes).sum(),
         };
@@ -180,38 +165,16 @@ impl Plan {
         Ok(Some(selected))
     }
 
-    /// The scope that changes the shown rows of one message and no others. `None`: this feature level has no such
-    /// scope.
-    fn scope(&self, view: &dyn KvRead, shown: &[MailRow]) -> Result<Option<Scope>, KvError> {
+    /// The states that select the shown rows of one message and no others.
+    fn changed_states(&self, view: &dyn KvRead, shown: &[MailRow]) -> Result<Vec<State>, KvError> {
         let all = rows_of(view, self.how, shown[0].id)?.into_iter();
         let hidden: Vec<State> = all
             .filter(|row| row.domain == shown[0].domain)
             .map(|row| row.state)
             .filter(|state| shown.iter().all(|row| row.state != *state))
             .collect();
-        if self.has_fates {
-            let states = self
-                .filter
-                .states
-                .iter()
-                .filter(|state| !hidden.contains(state));
-            return Ok(Some(Scope {
-                states: states.copied().collect(),
-                queued: false,
-            }));
-        }
-        let has_choice = matches!(self.how, Disposal::Discard | Disposal::Bounce);
-        let queued = has_choice && shown.iter().any(|row| row.state != State::Refused);
-        let changed = if has_choice && !queued {
-            &[State::Refused]
-        } else {
-            self.how.states()
-        };
-        let spares_hidden = hidden.iter().all(|state| !changed.contains(state));
-        Ok(spares_hidden.then_some(Scope {
-            states: Vec::new(),
-            queued,
-        }))
+        let states = self.filter.states.iter().copied();
+        Ok(states.filter(|state| !hidden.contains(state)).collect())
     }
 }
 

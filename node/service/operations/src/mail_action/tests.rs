@@ -1,6 +1,6 @@
 use holdfast_ledger::{
     AttemptResult, AttemptStatus, Batch, DISPOSE_MAX, MemoryKv, PolicyChange, Primary, Route, Seq,
-    Silence, apply_batch, query,
+    Silence, apply_batch, level, query,
 };
 use holdfast_mail::{
     Address, Authentication, BodyRef, Envelope, NodeId, Proof, Recipient, ReversePath, Timestamp,
@@ -41,13 +41,13 @@ fn ids(ids: &[MessageId]) -> Selection {
 }
 
 impl World {
-    fn at(level: u32) -> Self {
+    fn new() -> Self {
         let mut world = Self {
             kv: MemoryKv::new(),
             index: 0,
             now: Timestamp(HOUR_MS),
         };
-        world.apply(holdfast_fixtures::ledger::bootstrap(level));
+        world.apply(holdfast_fixtures::ledger::bootstrap(level::NEWEST));
         world.apply(Command::SetDomain {
             domain: domain("example.org"),
             primary: Primary {
@@ -153,15 +153,17 @@ impl World {
 
     /// As `run`, without a cluster.
     fn run(&mut self, action: &Action, only: Option<&str>, selection: Selection) -> ActionResult {
-        let level = query::level(&self.kv).unwrap();
         let only = only.map(domain);
-        let mut plan = Plan::new(action, only.as_ref(), selection, level >= level::FATES).unwrap();
+        let mut plan = Plan::new(action, only.as_ref(), selection).unwrap();
         let mut done = ActionResult::default();
         while let Some(pieces) = plan.next(&self.kv, &mut done).unwrap() {
             for piece in pieces {
                 let planned = piece.messages.len() as u64;
                 let command = action.command(piece);
-                assert!(command.level() <= level, "{command:?}");
+                assert!(
+                    command.level() <= query::level(&self.kv).unwrap(),
+                    "{command:?}"
+                );
                 let Reply::Disposed { messages, .. } = self.apply(command) else {
                     panic!("no reply to Dispose");
                 };
@@ -222,7 +224,7 @@ fn an_action_spares_the_recipients_that_the_same_list_does_not_show() {
         ..MailFilter::default()
     };
     for way in 0..4 {
-        let mut world = World::at(level::NEWEST);
+        let mut world = World::new();
         let id = world.half_refused();
         let (states, selection) = match way {
             0 => (&[State::Refused][..], all()),
@@ -266,7 +268,7 @@ fn in_an_action_a_complete_address_matches_only_itself() {
         (from("n@sender.example"), 0),
         (from("@sender.example"), 3),
     ] {
-        let mut world = World::at(level::NEWEST);
+        let mut world = World::new();
         for name in names {
             world.receive(Proof::Authenticated, &[name]);
         }
@@ -289,7 +291,7 @@ fn an_action_by_recipient_does_not_end_or_repeat_the_mail_of_others() {
         (Hold, State::Queued),
     ] {
         for has_ids in [false, true] {
-            let mut world = World::at(level::NEWEST);
+            let mut world = World::new();
             world.set(PolicyChange {
                 keep_delivered_ms: Some(HOUR_MS),
                 ..PolicyChange::default()
@@ -335,14 +337,13 @@ fn an_action_by_recipient_does_not_end_or_repeat_the_mail_of_others() {
 
 #[test]
 fn mail_that_a_wrong_primary_has_accepted_can_be_redelivered_for_a_day() {
-    for (level, hours_after_change, hours_after_delivery, is_kept) in [
-        (level::WRONG_PRIMARIES, 0, 23, true),
-        (level::WRONG_PRIMARIES, 23, 23, true),
-        (level::WRONG_PRIMARIES, 0, 25, false),
-        (level::WRONG_PRIMARIES, 25, 0, false),
-        (level::WRONG_PRIMARIES - 1, 0, 0, false),
+    for (hours_after_change, hours_after_delivery, is_kept) in [
+        (0, 23, true),
+        (23, 23, true),
+        (0, 25, false),
+        (25, 0, false),
     ] {
-        let mut world = World::at(level);
+        let mut world = World::new();
         let before = world.receive(Proof::Authenticated, &["ann@example.org"]);
         world.answer(before, 0, AttemptStatus::Delivered, "250 ok");
         let id = world.receive(Proof::Authenticated, &["ann@example.org"]);
@@ -359,40 +360,14 @@ fn mail_that_a_wrong_primary_has_accepted_can_be_redelivered_for_a_day() {
             None,
             all(),
         );
-        let case = (level, hours_after_change, hours_after_delivery);
+        let case = (hours_after_change, hours_after_delivery);
         assert_eq!(done.messages, u64::from(is_kept), "{case:?}");
     }
 }
 
 #[test]
-fn before_the_upgrade_is_finalized_an_action_leaves_what_it_cannot_change_alone() {
-    let mut world = World::at(level::FATES - 1);
-    let shared = world.half_refused();
-    let alone = world.receive(Proof::Authenticated, &["gone@example.org"]);
-    world.answer(alone, 0, AttemptStatus::Refused, "550 5.1.1 user unknown");
-    let done = world.run(&action(Disposal::Delete, &[State::Refused]), None, all());
-    assert_eq!((done.messages, done.needs_upgrade), (1, 1));
-    assert_eq!(world.list(None, in_states(&[State::Deleted])).len(), 1);
-    // The released commands work as before.
-    let done = world.run(&action(Disposal::Bounce, &[]), None, ids(&[shared]));
-    assert_eq!(done.messages, 1);
-    let rows = ["queued: sales@example.org", "deleted: gone@example.org"];
-    assert_eq!(world.rows(), rows);
-    let done = world.run(&action(Disposal::Discard, &State::OPEN), None, all());
-    assert_eq!((done.messages, world.rows().len()), (2, 0));
-    let plan = Plan::new(&action(Disposal::Redeliver, &[]), None, all(), false);
-    assert!(matches!(
-        plan,
-        Err(Error {
-            fix: Some(crate::Fix::KeepFinishedMail),
-            ..
-        })
-    ));
-}
-
-#[test]
-fn released_lists_and_actions_do_not_touch_finished_mail() {
-    let mut world = World::at(level::NEWEST);
+fn lists_and_actions_for_open_mail_do_not_touch_finished_mail() {
+    let mut world = World::new();
     let id = world.receive(Proof::Authenticated, &["joe@example.org"]);
     world.run(&action(Disposal::Discard, &State::OPEN), None, all());
     assert!(world.list(None, MailFilter::default()).is_empty());
@@ -404,7 +379,7 @@ fn released_lists_and_actions_do_not_touch_finished_mail() {
             let done = world.run(&action(how, how.states()), None, selection);
             assert_eq!(done, ActionResult::default(), "{word}");
         }
-        let plan = Plan::new(&action(how, &[State::Discarded]), None, all(), true);
+        let plan = Plan::new(&action(how, &[State::Discarded]), None, all());
         let why = "this action is not for mail that is discarded";
         assert!(plan.is_err_and(|it| it.why == why));
     }
@@ -413,7 +388,7 @@ fn released_lists_and_actions_do_not_touch_finished_mail() {
 
 #[test]
 fn more_mail_than_one_command_takes_is_ended_listed_and_redelivered() {
-    let mut world = World::at(level::NEWEST);
+    let mut world = World::new();
     let count = 2 * DISPOSE_MAX + 3;
     let sent: Vec<MessageId> = (0..count)
         .map(|n| world.receive(Proof::Authenticated, &[&format!("to{n}@example.org")]))
@@ -431,7 +406,7 @@ fn more_mail_than_one_command_takes_is_ended_listed_and_redelivered() {
 
 #[test]
 fn a_domains_finished_mail_includes_its_hosts_and_no_other_customers() {
-    let mut world = World::at(level::NEWEST);
+    let mut world = World::new();
     let of_host = world.receive(Proof::Authenticated, &["joe@pc.example.org"]);
     world.receive(Proof::Authenticated, &["ann@example.org"]);
     world.run(&action(Disposal::Discard, &State::OPEN), None, all());
@@ -450,7 +425,7 @@ fn a_domains_finished_mail_includes_its_hosts_and_no_other_customers() {
 
 #[test]
 fn delivered_mail_comes_again_only_on_request_and_from_the_given_time_on() {
-    let mut world = World::at(level::NEWEST);
+    let mut world = World::new();
     world.set(PolicyChange {
         keep_delivered_ms: Some(48 * HOUR_MS),
         ..PolicyChange::default()
@@ -484,7 +459,7 @@ fn delivered_mail_comes_again_only_on_request_and_from_the_given_time_on() {
 
 #[test]
 fn mail_of_a_forged_sender_is_announced_as_untold_and_then_missed_until_it_is_dismissed() {
-    let mut world = World::at(level::NEWEST);
+    let mut world = World::new();
     world.set(PolicyChange {
         keep_finished_ms: Some(0),
         ..PolicyChange::default()
@@ -525,7 +500,7 @@ fn mail_of_a_forged_sender_is_announced_as_untold_and_then_missed_until_it_is_di
 
 #[test]
 fn a_forged_sender_gets_a_bounce_only_for_a_message_that_is_named() {
-    let mut world = World::at(level::NEWEST);
+    let mut world = World::new();
     let id = world.receive(Proof::Forged, &["joe@example.org"]);
     let bounce = action(Disposal::Bounce, &[State::Queued]);
     let done = world.run(&bounce, None, all());
@@ -535,7 +510,7 @@ fn a_forged_sender_gets_a_bounce_only_for_a_message_that_is_named() {
 
 #[test]
 fn mail_in_its_grace_expires_when_the_grace_ends() {
-    let mut world = World::at(level::NEWEST);
+    let mut world = World::new();
     let name = domain("example.org");
     world.receive(Proof::Authenticated, &["joe@example.org"]);
     assert!(!backlog::needs_grace(&world.kv, &name, world.now).unwrap());
@@ -557,7 +532,7 @@ fn mail_in_its_grace_expires_when_the_grace_ends() {
 
 #[test]
 fn the_status_counts_all_refused_mail() {
-    let mut world = World::at(level::NEWEST);
+    let mut world = World::new();
     for _ in 0..1_103 {
         let id = world.receive(Proof::Authenticated, &["gone@example.org"]);
         world.answer(id, 0, AttemptStatus::Refused, "550 5.1.1 user unknown");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_context::Cluster;
-use holdfast_context::history::{NodeHistory, is_asked_for, recipients_in};
+use holdfast_context::history::{NodeHistory, recipients_in};
 use holdfast_ledger::query::DomainRecord;
 use holdfast_mail::Timestamp;
 use holdfast_mail::printable::plain;
@@ -58,8 +58,6 @@ pub fn search<'a>(
             words,
             // Older entries belong to a former owner of the domain.
             since_ms: record.created_at.0,
-            // An older node knows only this part of the request.
-            to: format!("@{}", record.name),
             ..TraceRequest::default()
         };
         let Ok(Ok(nodes)) = tokio::time::timeout(TIME_MAX, in_turn(cluster, asked.clone())).await
@@ -69,7 +67,6 @@ pub fn search<'a>(
         let is_complete = nodes.iter().all(|node| node.reply.is_ok());
         let replies = nodes.into_iter().filter_map(|node| node.reply.ok());
         let mut events = Vec::from_iter(replies.flat_map(|reply| reply.found));
-        events.retain(|it| is_asked_for(&asked, it));
         events.sort_by_key(|it| std::cmp::Reverse(it.at_ms));
         let mut seen = BTreeSet::new();
         let all = events
@@ -111,7 +108,7 @@ impl Rejection {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_context::history::{REJECTED, trace_event};
+    use holdfast_context::history::{REJECTED, is_asked_for, trace_event};
 
     use super::*;
 

@@ -29,7 +29,7 @@ pub struct MailRow {
     pub recipients: Vec<RowRecipient>,
     pub stage: Stage,
     pub(crate) shows_replies: bool,
-    /// Bounces, and mail that was accepted below feature level 6, have none until [`Self::read_summary`].
+    /// Bounces, and mail that was stored without a summary, have none until [`Self::read_summary`].
     pub(super) summary: Option<Box<Summary>>,
 }
 

@@ -35,8 +35,8 @@ fn removed(name: &str) -> Entry {
 
 impl Company {
     /// Ann has the alias `berg` and is in the group `sales`. Message 0 has come for her.
-    fn at(level: u32) -> Self {
-        let mut state = TestState::at_level(level);
+    fn new() -> Self {
+        let mut state = TestState::at_level(level::NEWEST);
         state.add(NAME);
         state.enter(Command::OfAccount {
             name: "it".to_owned(),
@@ -104,7 +104,7 @@ impl Company {
 
 #[test]
 fn a_successor_in_a_later_fetch_sees_only_the_mail_from_then_on() {
-    let mut company = Company::at(level::LEAVERS);
+    let mut company = Company::new();
     company.receive("ann+private");
     company.fetch([removed("ann")]);
     company.receive("ann");
@@ -121,7 +121,7 @@ fn a_successor_in_a_later_fetch_sees_only_the_mail_from_then_on() {
 
 #[test]
 fn the_same_person_gets_the_inbox_back() {
-    let mut company = Company::at(level::LEAVERS);
+    let mut company = Company::new();
     company.fetch([removed("ann")]);
     company.receive("ann");
     company.fetch([person("ann", "1")]);
@@ -130,7 +130,7 @@ fn the_same_person_gets_the_inbox_back() {
 
 #[test]
 fn a_new_colleague_sees_the_mail_that_waits_and_that_of_groups_but_not_that_of_a_leavers_alias() {
-    let mut company = Company::at(level::LEAVERS);
+    let mut company = Company::new();
     for local in ["ben", "sales", "berg"] {
         company.receive(local);
     }
@@ -147,7 +147,7 @@ fn a_new_colleague_sees_the_mail_that_waits_and_that_of_groups_but_not_that_of_a
 #[test]
 fn a_person_who_is_renamed_into_a_used_mailbox_does_not_see_its_earlier_mail() {
     for is_removed_before in [false, true] {
-        let mut company = Company::at(level::LEAVERS);
+        let mut company = Company::new();
         company.fetch([person("cy", "3")]);
         if is_removed_before {
             company.fetch([removed("ann")]);
@@ -165,7 +165,7 @@ fn a_person_who_is_renamed_into_a_used_mailbox_does_not_see_its_earlier_mail() {
 
 #[test]
 fn a_leaver_is_forgotten_with_the_mail_of_that_time() {
-    let mut company = Company::at(level::LEAVERS);
+    let mut company = Company::new();
     company.fetch([removed("ann")]);
     company.fetch([person("ann", "2")]);
     let is_remembered = |company: &mut Company| {

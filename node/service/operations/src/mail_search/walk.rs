@@ -292,7 +292,7 @@ impl Walk {
         let mut found = Vec::new();
         for pending in page.into_iter().take_while(|_| !view.is_full()) {
             self.cursor = Cursor::PendingDsn(Some((pending.about, pending.kind)));
-            // A message with other open recipients is listed in its queue. From level 6 on, a bounced one is listed
+            // A message with other open recipients is listed in its queue, and a bounced one
             // with the finished mail.
             if pending.kind != Kind::Failed || !listed.message_rows(view, pending.about)?.is_empty()
             {

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use holdfast_config::{parse_portal_url, parse_postmaster};
 use holdfast_context::Cluster;
 use holdfast_ledger::members::shared_settings::{self, VALUE_BYTES_MAX};
-use holdfast_ledger::{Command, KvError, level};
+use holdfast_ledger::{Command, KvError};
 use holdfast_system::ticker::Ticker;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -111,8 +111,7 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
 }
 
 async fn offer(cluster: &Cluster) -> Result<(), Error> {
-    let can_store =
-        cluster.level() >= level::SHARED_SETTINGS && cluster.has_quorum() && cluster.is_current();
+    let can_store = cluster.has_quorum() && cluster.is_current();
     if can_store && let Some(command) = offered(cluster)? {
         audit::commit(cluster, command, audit::deadline()).await?;
     }

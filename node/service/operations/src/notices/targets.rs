@@ -7,7 +7,6 @@ use axum::http::Uri;
 use futures::future::BoxFuture;
 use holdfast_cluster::random_id;
 use holdfast_context::Cluster;
-use holdfast_ledger::customers::allowance::mailing::{Mailbox, Mailing, Purpose};
 use holdfast_ledger::customers::notice::{
     Event, EventKind, TARGET_BYTES_MAX, Target, TargetKind, shown_address,
 };
@@ -147,7 +146,6 @@ impl Targets<'_> {
         if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
             return Err(Refusal::TargetExists.into());
         }
-        self.check_confirmation_allowed(&target)?;
         let command = Command::AddTarget {
             domain: self.owner.cloned(),
             target: target.clone(),
@@ -190,7 +188,6 @@ impl Targets<'_> {
         Box::pin(async move {
             crate::is_no_rehearsal(self.cluster)?;
             let target = find(&self.cluster.view(), self.owner, name)?;
-            self.check_confirmation_allowed(&target)?;
             let event = self.new_id();
             self.propose(Command::TestTarget {
                 domain: self.owner.cloned(),
@@ -237,18 +234,6 @@ impl Targets<'_> {
             next_at: None,
             domain: event.domain,
         }
-    }
-
-    /// Fails if the mailbox must not get a confirmation mail. Below level 8, the ledger does not look at a suspension.
-    fn check_confirmation_allowed(&self, target: &Target) -> Result<(), Error> {
-        let is_asked = target.kind() == TargetKind::Mail && !target.confirmed;
-        let Some(domain) = self.owner.filter(|_| is_asked) else {
-            return Ok(());
-        };
-        let to = Address::from_stored(&target.address).map_err(Error::wrong)?;
-        let view = self.cluster.view();
-        let mut mailing = Mailing::new(&view, domain, Purpose::Confirmation, self.cluster.time())?;
-        Ok(mailing.add(&view, Mailbox::from_address(&to))??)
     }
 
     fn new_id(&self) -> MessageId {

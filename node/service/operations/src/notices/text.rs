@@ -4,9 +4,9 @@ use holdfast_ledger::Primary;
 use holdfast_ledger::customers::notice::{Event, EventKind};
 use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
+use holdfast_mail::own_sentences::{finding_for_customers, without_error_numbers};
 use holdfast_mail::printable::plain;
 use holdfast_mail::readable::{count, count_is, grouped};
-use holdfast_mail::released::{finding_for_customers, without_error_numbers};
 
 use super::alarm_text;
 use crate::domains::explain::primary_text;

@@ -13,8 +13,8 @@ use futures::future::BoxFuture;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_context::Cluster;
+use holdfast_ledger::Command;
 use holdfast_ledger::customers::notice::{Event, EventKind, Target, TargetKind};
-use holdfast_ledger::{Command, level};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
@@ -114,7 +114,7 @@ async fn record_backoff(
         .filter(|_| !answer.status().is_success());
     let wait = wait.and_then(|it| retry_after(it.to_str().ok()?, SystemTime::now()));
     let is_gone = answer.status() == StatusCode::GONE;
-    if (is_gone || wait.is_some()) && cluster.level() >= level::CUSTOMER_LIFE {
+    if is_gone || wait.is_some() {
         let not_before = cluster.time().plus(wait.unwrap_or_default());
         let command = Command::HeedTarget {
             domain: owner.cloned(),

@@ -15,7 +15,7 @@ use holdfast_recipient_files::people;
 
 use super::LeaverAccounts;
 use super::identity::Directory;
-use super::merge::Origin;
+use super::merge::{Import, Origin};
 use super::store::Draft;
 
 const EVA: &str = "eva@a.example";
@@ -282,7 +282,7 @@ impl Company {
         let mut list = people::read(file.as_bytes(), &own(), &[]).unwrap();
         list.disable_expired(now);
         let mut draft = Draft::read(kv, &own(), &self.account(by).unwrap(), now).unwrap();
-        let import = draft.import(list, Directory::FILES);
+        let import = Import::checked(list, Directory::FILES, &draft.domains);
         let origin = Origin::Upload {
             removes_missing: true,
         };

@@ -49,10 +49,6 @@ impl Editor<'_> {
         let mailbox = typed::mailbox(self.domain, &form.mailbox)?;
         let saving = self.edit(move |view, draft| {
             draft.after.set_person(&form, &draft.domains)?;
-            let is_empty = [&form.private, &form.aliases, &form.groups].iter().all(|it| it.trim().is_empty());
-            if form.is_new && is_empty && !draft.has_list_level {
-                return Err(Error::wrong("a person needs a private address, an alias or a group until your provider has finished an upgrade"));
-            }
             admit_new_names(view, draft)
         });
         saving.await?;
@@ -87,9 +83,7 @@ impl Editor<'_> {
 
     pub async fn set_group(self, form: GroupForm) -> Result<(), Error> {
         let saving = self.edit(move |view, draft| {
-            draft
-                .after
-                .set_group(&form, &draft.domains, draft.has_list_level)?;
+            draft.after.set_group(&form, &draft.domains)?;
             admit_new_names(view, draft)
         });
         saving.await
@@ -247,13 +241,7 @@ impl Roster {
         Ok(())
     }
 
-    /// `knows_all`: the roster also has the people without a private address or an alias.
-    pub(super) fn set_group(
-        &mut self,
-        form: &GroupForm,
-        domains: &Domains,
-        knows_all: bool,
-    ) -> Result<(), Error> {
+    pub(super) fn set_group(&mut self, form: &GroupForm, domains: &Domains) -> Result<(), Error> {
         let address = domains.alias(&form.address)?;
         if form.may_answer && address.starts_with(CATCH_ALL) {
             return Err(Error::wrong(
@@ -271,10 +259,7 @@ impl Roster {
             }
         }
         for mailbox in members {
-            if knows_all && !self.0.contains_key(&mailbox) {
-                return Err(unknown(&mailbox));
-            }
-            let member = self.0.entry(mailbox).or_default();
+            let member = self.0.get_mut(&mailbox).ok_or_else(|| unknown(&mailbox))?;
             member
                 .addresses
                 .insert(address.clone(), Access::group(form.may_answer));

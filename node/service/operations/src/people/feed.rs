@@ -78,7 +78,7 @@ impl Editor<'_> {
         let drafted = self.draft(move |view, mut draft| {
             draft.source = version;
             draft.domains.readable = vec![draft.domains.own.clone()];
-            let import = draft.import(export.people, directory);
+            let import = Import::checked(export.people, directory, &draft.domains);
             let (after, shortfall) = fed(&draft.before, &import, gap, may_remove, &draft.domains);
             draft.after = after;
             Ok((draft.finish(view)?, shortfall))

@@ -98,7 +98,7 @@ impl Roster {
         Self(members.collect()).with_groups_marked()
     }
 
-    /// An address that several people get is a group, also if the released commands have stored it as an alias.
+    /// An address that several people get is a group, also if it is stored as an alias.
     fn with_groups_marked(mut self) -> Self {
         let shared = self.holders().into_iter().filter(|(alias, holders)| {
             holders.len() > 1 || self.0.contains_key(*alias) || alias.starts_with(CATCH_ALL)

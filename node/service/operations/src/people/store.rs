@@ -5,24 +5,18 @@ use std::collections::BTreeSet;
 use holdfast_cluster::ProposeError;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::inbox::{self, Entry};
-use holdfast_ledger::{Command, KvError, KvRead, RECIPIENTS_MAX, Reply, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, RECIPIENTS_MAX, Reply, query};
 use holdfast_mail::readable::grouped;
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_recipient_files::people::People;
 use holdfast_recipient_files::{Difference, EVERYONE};
 
 use super::Editor;
-use super::identity::Directory;
 use super::leavers::LeaverAccounts;
-use super::merge::Import;
 use super::roster::Roster;
 use super::typed::Domains;
+use crate::Error;
 use crate::audit::{deadline, done};
 use crate::domains::recipients;
-use crate::{Error, Fix};
-
-/// Bounds the size of a `SetInboxNames`, since each inbox can have a hundred aliases.
-const PEOPLE_PER_PIECE: usize = 50;
 
 /// The stored people, and what they become.
 pub(super) struct Draft {
@@ -30,9 +24,6 @@ pub(super) struct Draft {
     pub(super) before: Roster,
     pub(super) after: Roster,
     pub(super) recipients: recipients::Change,
-    /// The cluster has [`level::PEOPLE_LIST`].
-    pub(super) has_list_level: bool,
-    has_id_level: bool,
     editor: String,
     now: Timestamp,
     /// The version of the source that asks for the change. It is 0 if a person makes the change.
@@ -43,8 +34,8 @@ pub(super) struct Draft {
 pub(super) struct Change {
     pub(super) entries: Vec<Entry>,
     recipients: recipients::Change,
-    /// The version of the people that the change rests on. `None`: the cluster's level has none.
-    version: Option<u64>,
+    /// The version of the people that the change rests on.
+    version: u64,
     source: u64,
     pub(super) accounts: LeaverAccounts,
 }
@@ -72,20 +63,10 @@ impl Draft {
             after: before.clone(),
             before,
             recipients: recipients::Change::default(),
-            has_list_level: query::level(view)? >= level::PEOPLE_LIST,
-            has_id_level: query::level(view)? >= level::DIRECTORY_IDS,
             editor: account.name.clone(),
             now,
             source: 0,
         })
-    }
-
-    /// The list as far as the ledger can store it.
-    pub(super) fn import(&self, mut people: People, directory: Directory) -> Import {
-        if !self.has_id_level {
-            people.persons.values_mut().for_each(|it| it.id = None);
-        }
-        Import::checked(people, directory, &self.domains)
     }
 
     /// Changes no list that has a source. Mail for the names outside `remove` is accepted as before.
@@ -131,21 +112,11 @@ impl Draft {
         if let Some(why) = self.misfit(view)? {
             return Err(Error::wrong(why));
         }
-        let mut entries = self.after.changes_from(&self.before);
-        let has_leavers = query::level(view)? >= level::LEAVERS;
-        for entry in &mut entries {
-            entry.is_successor &= self.has_id_level;
-            if !has_leavers {
-                entry.former_private.clear();
-            }
-        }
         Ok(Change {
-            entries,
+            entries: self.after.changes_from(&self.before),
             accounts: self.leaver_accounts(view)?,
             recipients: self.recipients,
-            version: self
-                .has_list_level
-                .then_some(query::people_version(view, &self.domains.own)?),
+            version: query::people_version(view, &self.domains.own)?,
             source: self.source,
         })
     }
@@ -157,9 +128,7 @@ impl Editor<'_> {
         if change.entries.is_empty() && change.recipients.is_empty() {
             return Ok(());
         }
-        let Some(version) = change.version else {
-            return self.store_in_pieces(change).await;
-        };
+        let version = change.version;
         self.settle(true).await?;
         let import = self.cluster.new_id();
         let switch = Command::ImportPeople {
@@ -223,78 +192,6 @@ impl Editor<'_> {
             has_more = matches!(reply, Reply::Swept { more: true });
         }
         Ok(())
-    }
-
-    /// Saves with the commands of versions before [`level::PEOPLE_LIST`]. Each takes effect by itself, so an error says
-    /// whether a part is saved.
-    async fn store_in_pieces(self, change: Change) -> Result<(), Error> {
-        let partly = |error: Error| {
-            Error::unfinished(format!("only a part is saved: {}", error.brief()))
-                .with(Fix::RepeatToFinish)
-        };
-        let mut has_begun = !change.recipients.is_empty();
-        if has_begun {
-            recipients::change(self.cluster, self.person, self.domain, change.recipients).await?;
-        }
-        for piece in change.entries.chunks(PEOPLE_PER_PIECE) {
-            for command in self.released_commands(piece)? {
-                let saved = self.person.execute(self.cluster, command).await;
-                saved.map_err(|error| if has_begun { partly(error) } else { error })?;
-                has_begun = true;
-            }
-        }
-        Ok(())
-    }
-
-    /// These commands store no name and no state, so a disabled person loses the private address.
-    fn released_commands(self, entries: &[Entry]) -> Result<Vec<Command>, KvError> {
-        let view = self.cluster.view();
-        let mut commands = Vec::new();
-        let (mut names, mut addresses) = (Vec::new(), Vec::new());
-        for entry in entries {
-            let is_out = entry.is_removed || entry.is_disabled;
-            if is_out || entry.confirms_private {
-                names.push(entry.name.clone());
-                addresses.push(if is_out {
-                    String::new()
-                } else {
-                    entry.private.clone()
-                });
-            }
-            if let Some(old) = query::inbox(&view, self.domain, &entry.name)?
-                && !old.keys.is_empty()
-                && (is_out
-                    || old
-                        .private
-                        .as_ref()
-                        .is_some_and(|it| it.address != entry.private))
-            {
-                commands.push(Command::RevokeInboxKeys {
-                    domain: self.domain.clone(),
-                    name: entry.name.clone(),
-                    hashes: old.keys.iter().map(|it| it.hash).collect(),
-                });
-            }
-        }
-        if !names.is_empty() {
-            let (domain, account) = (self.domain.clone(), self.account.name.clone());
-            commands.insert(
-                0,
-                Command::SetPrivateAddresses {
-                    domain,
-                    account,
-                    names,
-                    addresses,
-                },
-            );
-        }
-        commands.push(Command::SetInboxNames {
-            domain: self.domain.clone(),
-            names: entries.iter().map(|it| it.name.clone()).collect(),
-            aliases: entries.iter().map(|it| it.aliases.join(" ")).collect(),
-            writes_as: entries.iter().map(|it| it.writes_as.join(" ")).collect(),
-        });
-        Ok(commands)
     }
 }
 

@@ -218,7 +218,7 @@ fn a_group_keeps_its_right_to_answer_and_revives_no_private_address() {
         members: "Ann Berg <ann@a.example>; cy".to_owned(),
         may_answer: true,
     };
-    after.set_group(&form, &domains(), true).unwrap();
+    after.set_group(&form, &domains()).unwrap();
     assert!(!after.changes_from(&before)[0].confirms_private);
     let after = uploaded(&after, STAFF, true);
     assert!(after.changes_from(&before)[0].confirms_private);

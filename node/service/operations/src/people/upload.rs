@@ -131,7 +131,7 @@ fn apply(
     export: Export,
     choices: &Choices,
 ) -> Result<Applied, Error> {
-    let import = draft.import(export.people, Directory::FILES);
+    let import = Import::checked(export.people, Directory::FILES, &draft.domains);
     let mut people = import.identified(&draft.before);
     let name_changes = import.name_changes(&people);
     if let SamePeople::Only(same) = &choices.same_people {
@@ -309,10 +309,6 @@ fn notes(view: &dyn KvRead, draft: &Draft, import: &Import) -> Result<Vec<String
         (
             query::people_feeder(view, domain)?.is_some(),
             "Your directory also keeps the people up to date. Where the file differs, the directory wins.",
-        ),
-        (
-            !draft.has_list_level,
-            "Names are not stored until your provider has finished an upgrade. A disabled person loses the private address.",
         ),
     ];
     notes.extend(

@@ -74,7 +74,7 @@ pub fn keep_as_operator<'a>(
         let editor = Editor {
             cluster,
             person,
-            account: &account.ok_or(Refusal::NotFinalized)?,
+            account: &account.ok_or(Refusal::UnknownDomain)?,
             domain,
         };
         let kept = editor.edit(|_, draft| {

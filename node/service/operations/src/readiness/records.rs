@@ -6,7 +6,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::customers::notice::{Target, TargetKind};
 use holdfast_ledger::members::drill::{self, DRILL_DOMAIN, DrillKind, DrillVerdict};
 use holdfast_ledger::members::{alarm, readiness};
-use holdfast_ledger::{Command, KvError, KvRead, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, query};
 use holdfast_mail::readable::{count_is, span};
 use holdfast_mail::{Address, Timestamp};
 
@@ -24,11 +24,8 @@ const DRILL_AGE_MAX: Duration = Duration::from_secs(35 * 86_400);
 /// A server that greylists defers the first attempts of a notice.
 const ATTEMPTS_MAX: u32 = 2;
 
-/// Records that a backup was written completely. A cluster below level 8 has no such record.
+/// Records that a backup was written completely.
 pub async fn record_backup(cluster: &Cluster, person: &Person) -> Result<(), Error> {
-    if cluster.level() < level::READINESS {
-        return Ok(());
-    }
     // The last node of a broken cluster is backed up too, and that must not wait.
     if !cluster.has_quorum() {
         return Err(Error::unavailable("the cluster has no quorum"));
@@ -68,14 +65,6 @@ pub fn notices(view: &dyn KvRead) -> Result<Vec<Finding>, KvError> {
 
 /// The finding if no target would hear that a node or a server is down.
 fn unheard(view: &dyn KvRead, targets: &[Target]) -> Result<Option<Finding>, KvError> {
-    if query::level(view)? < level::ALARMS {
-        let why = "notices about the nodes are sent only after the upgrade is finalized";
-        return Ok(Some(
-            Notices
-                .not_tried("", why)
-                .to_try("holdfast cluster finalize-upgrade"),
-        ));
-    }
     let mut why = "nobody would be notified that a node is down: only a confirmed mailbox or a chat gets that notice";
     for target in targets.iter().filter(|it| alarm::is_sent_to(it)) {
         if !is_behind_the_queue(view, target)? {
@@ -145,10 +134,6 @@ fn quota(view: &dyn KvRead) -> Result<Finding, KvError> {
 
 fn backup(view: &dyn KvRead, now: Timestamp) -> Result<Finding, KvError> {
     const FIX: &str = "each day: holdfast snapshot save FILE";
-    if query::level(view)? < level::READINESS {
-        let why = "backups are recorded only after the upgrade is finalized";
-        return Ok(Backup.advice("", why, "holdfast cluster finalize-upgrade"));
-    }
     let Some(at) = readiness::stored(view)?.backup_at else {
         return Ok(Backup.advice("", "no backup is recorded", FIX));
     };
@@ -200,6 +185,7 @@ fn last_drill(view: &dyn KvRead, now: Timestamp) -> Result<Finding, KvError> {
 mod tests {
     use holdfast_fixtures::ledger::TestState;
     use holdfast_ledger::PolicyChange;
+    use holdfast_ledger::level;
     use holdfast_ledger::members::drill::{DrillPlan, DrillReport};
     use holdfast_mail::MessageId;
 
@@ -216,7 +202,6 @@ mod tests {
     #[test]
     fn a_backup_is_good_for_two_days() {
         let of = |ledger: &TestState| backup(&ledger.kv, ledger.now);
-        begins(of(&TestState::at_level(7)), "advice");
         let mut ledger = TestState::at_level(level::NEWEST);
         begins(of(&ledger), "advice backup: no backup");
         ledger.enter(Command::RecordBackup);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::readiness::{self, REMARK_BYTES_MAX, REMARKS_MAX, Remark};
-use holdfast_ledger::{Command, KvError, level};
+use holdfast_ledger::{Command, KvError};
 use holdfast_mail::Timestamp;
 use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, sleep};
@@ -53,7 +53,7 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
 }
 
 fn is_due(cluster: &Cluster, first: Option<Timestamp>) -> Result<bool, KvError> {
-    if !cluster.is_acting_leader() || !cluster.is_current() || cluster.level() < level::READINESS {
+    if !cluster.is_acting_leader() || !cluster.is_current() {
         return Ok(false);
     }
     let last = readiness::stored(&cluster.view())?.checked_at;
@@ -74,7 +74,7 @@ async fn check_and_store(cluster: &Cluster) -> Result<(), Error> {
 /// In a playground, the daily checks begin only a day after a person has run one.
 pub(super) async fn begin_in_playground(cluster: &Cluster) -> Result<(), Error> {
     let has_begun = readiness::stored(&cluster.view())?.checked_at.is_some();
-    if has_begun || !setup::is_playground(cluster) || cluster.level() < level::READINESS {
+    if has_begun || !setup::is_playground(cluster) {
         return Ok(());
     }
     store(cluster, Vec::new()).await
@@ -133,6 +133,7 @@ fn leaves_open(finding: &Finding, remark: &Remark) -> bool {
 mod tests {
     use super::Subject::{Port25, Ptr, Quota, Relay};
     use super::*;
+    use holdfast_ledger::level;
 
     #[test]
     fn a_remark_stays_until_its_subject_was_tried_again() {
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_is_not_stored_and_replaces_the_fault_that_an_older_version_has_stored() {
+    fn advice_is_not_stored_and_replaces_a_stored_fault() {
         let old = updated(Vec::new(), &[Quota.fault("", "old", "")], Timestamp(1));
         assert_eq!(updated(old, &[Quota.advice("", "", "")], Timestamp(2)), []);
     }

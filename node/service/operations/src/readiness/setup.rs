@@ -17,7 +17,7 @@ pub use holdfast_cluster_proto::Setup;
 
 use crate::maintenance::shared_settings;
 
-pub(super) const BRING_BACK: &str = "see `holdfast status`, and start or upgrade the node";
+pub(super) const BRING_BACK: &str = "see `holdfast status`, and start the node";
 
 #[derive(Clone, Debug)]
 pub struct Node {
@@ -61,8 +61,7 @@ pub async fn nodes(cluster: &Cluster) -> Vec<Node> {
             own(cluster)
         } else {
             let asked = cluster.ask_unless_silent::<ShowSetup>(member.id, SetupRequest::default());
-            let unknown = "it does not answer, or runs a version before 0.4";
-            asked.await.map_err(|_| unknown.to_owned())
+            asked.await.map_err(|_| "it does not answer".to_owned())
         };
         Node { member, setup }
     });

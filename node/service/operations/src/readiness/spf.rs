@@ -71,10 +71,7 @@ pub(super) async fn of_hosts(dns: &Resolver, nodes: &[Node], hosts: &[MxHost]) -
             let name = &node.member.name;
             let why =
                 format!("the relay and the outgoing addresses of {name} are not known: {why}");
-            findings.push(
-                Spf.not_tried("", why)
-                    .to_try(format!("start or upgrade {name}")),
-            );
+            findings.push(Spf.not_tried("", why).to_try(format!("start {name}")));
         }
     }
     for (finding, record) in own.into_iter().chain(dmarc.into_iter().flatten()) {

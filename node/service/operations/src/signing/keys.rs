@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::signing::Key;
-use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
 use holdfast_mail::auth::dkim_record;
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::{Domain, Sentence, Timestamp};
@@ -118,10 +118,6 @@ pub fn make_key<'a>(
     domain: &'a Domain,
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
-        // The ledger would refuse too, but only after the key is generated.
-        if cluster.level() < level::SIGNING {
-            return Err(Refusal::NotFinalized.into());
-        }
         if query::signing_keys(&cluster.view(), domain)?
             .waiting
             .is_some()

@@ -23,7 +23,7 @@ use arc_swap::ArcSwapOption;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::notice::DOMAINS_PER_COMMAND_MAX;
-use holdfast_ledger::{Command, KvError, level, query};
+use holdfast_ledger::{Command, KvError, query};
 use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -75,9 +75,8 @@ async fn keep_surveying(cluster: &Cluster, surveys: &Surveys) {
     let mut ticker = Ticker::for_task("survey");
     loop {
         ticker.after(sleep(delay)).await;
-        let announces = cluster.is_acting_leader()
-            && cluster.level() >= level::EVENTS
-            && matches!(query::is_rehearsal(&cluster.view()), Ok(false));
+        let announces =
+            cluster.is_acting_leader() && matches!(query::is_rehearsal(&cluster.view()), Ok(false));
         let known = announces.then(|| news.take().unwrap_or_default());
         match survey(cluster, surveys, known).await {
             Ok((survey, found)) => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_cluster::random_id;
 use holdfast_ledger::customers::inbox::Reading;
 use holdfast_ledger::customers::notice::{Announced, Announcement, Event, EventKind};
-use holdfast_ledger::{Command, KvError, KvRead, REPEAT_FACTOR, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, REPEAT_FACTOR, query};
 use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
 
 use super::unanswered_mail::UnansweredMail;
@@ -326,8 +326,7 @@ fn stall_to_record(
     let Some((since, reply)) = stalled else {
         return Ok(None);
     };
-    let is_due = query::level(view)? >= level::STALLS
-        && query::domain(view, domain)?.is_some()
+    let is_due = query::domain(view, domain)?.is_some()
         && query::running_outage(view, domain)?.is_none()
         && stall::is_outage(view, domain, since, now)?
         && !mutant("stall-is-no-outage");

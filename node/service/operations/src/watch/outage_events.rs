@@ -93,7 +93,6 @@ fn add_refusals(
     outage: &Outage,
     event: &mut Event,
 ) -> Result<(), KvError> {
-    let level = query::level(view)?;
     let mut unknown = BTreeMap::<String, u64>::new();
     // The number of replies that differ only in names and ids, and the first of them.
     let mut replies = BTreeMap::<u32, (u64, String)>::new();
@@ -106,8 +105,7 @@ fn add_refusals(
     let refused = refused.take(COUNTED_MAX).map(|row| (State::Refused, row));
     for (state, row) in refused.chain(queued.take(COUNTED_MAX).map(|row| (State::Queued, row))) {
         let row = row?;
-        let is_counted =
-            row.is_refused && row.seq <= outage.last_seq && level >= level::ACCEPTANCE_HISTORY;
+        let is_counted = row.is_refused && row.seq <= outage.last_seq;
         let Some(envelope) = is_counted
             .then(|| query::envelope(view, row.message))
             .transpose()?
@@ -134,17 +132,15 @@ fn add_refusals(
         }
     }
     event.refused = event.refused.min(event.queued);
-    if level >= level::QUOTED_REPLIES {
+    if query::level(view)? >= level::QUOTED_REPLIES {
         event.reply = replies.into_values().max().unwrap_or_default().1;
     }
-    if level >= level::ANSWER_LOG {
-        let mut unknown = Vec::from_iter(unknown);
-        unknown.sort_by_key(|(_, messages)| Reverse(*messages));
-        event.unknown_mailboxes = unknown.len() as u64;
-        let named = unknown.into_iter().take(NAMED_MAX);
-        event.unknown = named
-            .map(|(name, messages)| UnknownMailbox { name, messages })
-            .collect();
-    }
+    let mut unknown = Vec::from_iter(unknown);
+    unknown.sort_by_key(|(_, messages)| Reverse(*messages));
+    event.unknown_mailboxes = unknown.len() as u64;
+    let named = unknown.into_iter().take(NAMED_MAX);
+    event.unknown = named
+        .map(|(name, messages)| UnknownMailbox { name, messages })
+        .collect();
     Ok(())
 }

@@ -128,10 +128,7 @@ pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) -> (RelayAnswe
         };
         restored::leaves_zone_alone(&view, &record, cluster.time()).map(|is_left| !is_left)
     };
-    if cluster.level() < level::EVENTS
-        || !matches!(is_judged(), Ok(true))
-        || !cluster.resolver().answers(RESOLVER_TIME_MAX).await
-    {
+    if !matches!(is_judged(), Ok(true)) || !cluster.resolver().answers(RESOLVER_TIME_MAX).await {
         return (RelayAnswer::Unknown, Ok(()));
     }
     if !can_record(cluster) {
@@ -144,7 +141,7 @@ pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) -> (RelayAnswe
 }
 
 fn can_record(cluster: &Cluster) -> bool {
-    cluster.has_quorum() && cluster.is_current() && cluster.level() >= level::EVENTS
+    cluster.has_quorum() && cluster.is_current()
 }
 
 /// Checks the zones that are due. Returns the delay until the next batch.
@@ -266,13 +263,11 @@ fn further_facts(
     answer: &RelayAnswer,
     now: Timestamp,
 ) -> Result<Zone, KvError> {
-    let level = query::level(view)?;
-    let record = query::domain(view, &evidence.domain)?;
-    let Some(record) = record.filter(|_| level >= level::MOVED_SERVERS) else {
+    let Some(record) = query::domain(view, &evidence.domain)? else {
         return Ok(Zone::default());
     };
     let mut zone = moved::observe(evidence, query::zone_of_primary(view, &record)?);
-    if level >= level::ZONE_FACTS {
+    if query::level(view)? >= level::ZONE_FACTS {
         let before = query::zone(view, &record.name)?.and_then(|it| it.zone);
         let before = before.unwrap_or_default();
         zone.first_mx = hosts_before_nodes(evidence);

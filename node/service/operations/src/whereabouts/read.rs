@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use holdfast_ledger::query::{self, Leaving};
 use holdfast_ledger::{KvError, KvRead, Seq, State, Stop};
 use holdfast_mail::answer::Subject;
+use holdfast_mail::own_sentences::down_reason;
 use holdfast_mail::printable::plain;
-use holdfast_mail::released::down_reason;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
 use super::{FailedTries, Meaning, Message, Reason, Recipient, Schedule};

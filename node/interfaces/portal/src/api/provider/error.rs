@@ -74,9 +74,6 @@ fn text(error: Error) -> String {
         (Some(Fix::LookFirst), _) => "it may still happen: look before trying again",
         (Some(Fix::RepeatToFinish), _) => "send the same request again",
         (Some(Fix::ExpireNow), _) => "only an operator can let that mail expire",
-        (Some(Fix::ConfirmRemoval), _) => {
-            "check the export; if the names should go, send `confirm_removal`"
-        }
         (Some(Fix::CancelOrder(_)), _) => "if that is not the domain's owner, remove the order",
         (_, Some(Refusal::UnknownDomain)) => return missing("domain"),
         (_, Some(Refusal::UnknownAccount)) => return missing("account"),
@@ -113,12 +110,7 @@ mod tests {
     fn no_answer_over_http_advises_a_command_line() {
         let for_operators =
             Error::conflict("it is drained").operator_fix("holdfast node undrain n2");
-        let fixes = [
-            Fix::ExpireNow,
-            Fix::ConfirmRemoval,
-            Fix::AllowPrivate,
-            Fix::KeepFinishedMail,
-        ];
+        let fixes = [Fix::ExpireNow, Fix::AllowPrivate];
         let errors = (Refusal::ALL.iter().map(|it| Error::from(*it)))
             .chain(fixes.map(|fix| Error::conflict("no").with(fix)))
             .chain([for_operators]);

@@ -16,7 +16,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_cluster::now;
 use holdfast_ledger::customers::account::{AccessToken, Account, AccountChange, Scopes};
-use holdfast_ledger::{Command, level, query};
+use holdfast_ledger::{Command, query};
 use holdfast_mail::Timestamp;
 use holdfast_operations::accounts::reset::effects::ResetEffects;
 use holdfast_operations::accounts::{
@@ -169,17 +169,13 @@ pub(crate) async fn password(
         password: hash.clone(),
         ..posted.who.session.account.clone()
     };
-    if portal.cluster.level() < level::SINGLE_SIGN_ON {
-        change(&portal, &posted.who, AccountChange::Password(hash)).await?;
-    } else {
-        let account = &posted.who.session.account;
-        let command = Command::ChangeOwnPassword {
-            name: account.name.clone(),
-            epoch: account.epoch,
-            password: hash,
-        };
-        portal.change(&posted.who.person(), command).await?;
-    }
+    let account = &posted.who.session.account;
+    let command = Command::ChangeOwnPassword {
+        name: account.name.clone(),
+        epoch: account.epoch,
+        password: hash,
+    };
+    portal.change(&posted.who.person(), command).await?;
     back(&portal, &proved, "password")
 }
 
@@ -266,8 +262,7 @@ pub(crate) async fn tokens(
     }
     confirm(&portal, &posted).await?;
     let valid_for = Some(Duration::from_secs(days * 86_400));
-    let level = portal.cluster.level();
-    let new = NewToken::draw(fields.get("label"), scopes, valid_for, now(), level)?;
+    let new = NewToken::draw(fields.get("label"), scopes, valid_for, now())?;
     let id = new.token.id;
     change(&portal, &posted.who, AccountChange::AddToken(new.token)).await?;
     // Read the account again, so that the list shows the new token.

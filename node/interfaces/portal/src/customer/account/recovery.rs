@@ -10,7 +10,6 @@ use holdfast_ledger::{KvError, query};
 use holdfast_operations::accounts::reset;
 
 use super::confirm;
-use super::reset::offered;
 use crate::Portal;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
@@ -36,7 +35,7 @@ struct Page {
 /// Whether the account can get a link. `None`: it cannot have a recovery address.
 pub(crate) fn is_prepared(portal: &Portal, name: &str) -> Result<Option<bool>, KvError> {
     let view = portal.cluster.view();
-    match offered(portal).zip(query::account(&view, name)?) {
+    match portal.resets.as_ref().zip(query::account(&view, name)?) {
         Some((resets, account)) if query::may_have_reset(&view, &account)? => {
             resets.has_usable_address(&account).map(Some)
         }
@@ -92,7 +91,9 @@ pub(crate) async fn change(
 }
 
 async fn apply(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
-    let resets = offered(portal)
+    let resets = portal
+        .resets
+        .as_ref()
         .filter(|_| posted.who.session.link.is_none())
         .ok_or(Problem::NotFound)?;
     let (person, account) = (posted.who.person(), &posted.who.session.account);

@@ -9,8 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::account::reset::LINK_TIME;
-use holdfast_ledger::level;
-use holdfast_operations::accounts::reset::{NewPassword, Resets};
+use holdfast_operations::accounts::reset::NewPassword;
 use holdfast_operations::accounts::{NotSignedIn, PASSWORD_BYTES_MIN};
 
 use super::{new_password, sign_in};
@@ -51,16 +50,8 @@ pub(crate) struct Link {
     link: String,
 }
 
-/// `None`: the provider has turned resets off, or has not finished an upgrade.
-pub(super) fn offered(portal: &Portal) -> Option<&Arc<Resets>> {
-    portal
-        .resets
-        .as_ref()
-        .filter(|_| portal.cluster.level() >= level::SINGLE_SIGN_ON)
-}
-
 pub(crate) async fn forgot(State(portal): State<Arc<Portal>>) -> Result<Response, Problem> {
-    forgot_page(offered(&portal).map_or(Stage::Off, |_| Stage::Asking))
+    forgot_page(portal.resets.as_ref().map_or(Stage::Off, |_| Stage::Asking))
 }
 
 pub(crate) async fn request(
@@ -68,7 +59,7 @@ pub(crate) async fn request(
     Client(from): Client,
     fields: Fields,
 ) -> Result<Response, Problem> {
-    let resets = offered(&portal).ok_or(Problem::NotFound)?;
+    let resets = portal.resets.as_ref().ok_or(Problem::NotFound)?;
     resets.request(fields.get("name"), from)?;
     forgot_page(Stage::Asked)
 }
@@ -77,7 +68,7 @@ pub(crate) async fn ask(
     State(portal): State<Arc<Portal>>,
     Query(Link { link }): Query<Link>,
 ) -> Result<Response, Problem> {
-    let resets = offered(&portal).ok_or(Problem::NotFound)?;
+    let resets = portal.resets.as_ref().ok_or(Problem::NotFound)?;
     match resets.account_of(&link)? {
         Some(account) => password_page(account, false),
         None => link_ended(),
@@ -90,7 +81,7 @@ pub(crate) async fn submit(
     Client(from): Client,
     fields: Fields,
 ) -> Result<Response, Problem> {
-    let resets = offered(&portal).ok_or(Problem::NotFound)?;
+    let resets = portal.resets.as_ref().ok_or(Problem::NotFound)?;
     let Some(account) = resets.account_of(&link)? else {
         return link_ended();
     };

@@ -5,14 +5,12 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_ledger::customers::inbox::{
-    ALIASES_MAX, INBOXES_MAX, LinkState, NAME_BYTES_MAX, PeopleCounts, is_name,
-};
+use holdfast_ledger::customers::inbox::{INBOXES_MAX, LinkState, PeopleCounts, is_name};
 use holdfast_ledger::{Command, Refusal, query};
 use holdfast_mail::Domain;
 use holdfast_operations::inbox_links::handout::UnlistedUsers;
 use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Requested, Whom, handout};
-use holdfast_operations::people::{Roster, typed_mailboxes};
+use holdfast_operations::people::Roster;
 
 use super::list::{self, Page};
 use super::table::Filter;
@@ -130,11 +128,6 @@ impl Action<'_> {
             "unbind" if is_name(&name) => Command::UnbindPerson {
                 domain,
                 account: self.who.session.account.name.clone(),
-                name,
-            },
-            "aliases" if name.len() <= NAME_BYTES_MAX => Command::SetAliases {
-                aliases: typed_mailboxes(&domain, fields.get("aliases"), ALIASES_MAX)?,
-                domain,
                 name,
             },
             _ => return Err(Problem::Wrong("the form names no action".to_owned())),

@@ -89,8 +89,6 @@ pub(super) async fn show(
         cut_ms = cut_ms.max(node.reply.as_ref().map_or(0, |reply| reply.cut_ms));
         found.extend(node.reply.into_iter().flat_map(|reply| reply.found));
     }
-    // An older node ignores `readings_of`, and returns all its entries.
-    found.retain(|it| holdfast_context::history::is_reading(it) && it.domain == asked.readings_of);
     found.sort_by_key(|it| std::cmp::Reverse(it.at_ms));
     let (mut lines, older) = first_page(&found, has_older);
     let ids = BTreeSet::from_iter(lines.iter().filter_map(|line| line.message));

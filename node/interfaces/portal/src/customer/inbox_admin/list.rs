@@ -68,8 +68,7 @@ pub(super) struct Page {
     /// Where people sign in, if the domain has an issuer.
     company_url: Option<String>,
     source: Option<Source>,
-    /// `None`: the feature level has no automatic links.
-    automatic: Option<AutomaticLinks>,
+    automatic: AutomaticLinks,
     /// Of the link that expires first.
     validity: Option<Validity>,
     addresses: AddressCounts,
@@ -128,7 +127,6 @@ pub(super) fn result(done: &str, mailed: u64) -> String {
         "unfollow" => "Your directory no longer changes this list.",
         "unbind" => "The sign-in is forgotten, and its sessions have ended.",
         "kept" => "The private addresses are kept, and get sign-in links again.",
-        "aliases" => "Saved.",
         _ => "",
     };
     text.to_owned()
@@ -184,9 +182,7 @@ impl Page {
         self.has_list = query::has_named_recipients(view, domain)?;
         self.is_away = query::is_away(view, domain)?;
         self.source = Source::read(view, domain)?;
-        if self.level >= level::OUTAGE_MAILS {
-            self.automatic = Some(query::automatic_links(view, domain)?);
-        }
+        self.automatic = query::automatic_links(view, domain)?;
         if let Some(fill) = self.fill {
             self.names = mailboxes::proposed(view, domain, fill, now)?.join("\n");
         }
@@ -215,19 +211,6 @@ impl Page {
 
     fn shows_people(&self) -> bool {
         self.may_read && self.reading == Reading::On
-    }
-
-    fn is_upgraded(&self) -> bool {
-        self.level >= level::INBOXES
-    }
-
-    /// Whether the feature level has private addresses, groups and prolonged links.
-    fn has_people(&self) -> bool {
-        self.level >= level::PEOPLE
-    }
-
-    fn can_end_links(&self) -> bool {
-        self.level >= level::PEOPLE_LIST && self.table.total() > 0
     }
 
     fn heading(&self) -> String {
@@ -269,8 +252,9 @@ impl Page {
 
     /// Why links would not be mailed automatically, although that is chosen.
     fn obstacle(&self) -> Option<&'static str> {
-        let choice = self.automatic.filter(|it| it.after.is_some())?;
-        if self.is_suspended {
+        if self.automatic.after.is_none() {
+            None
+        } else if self.is_suspended {
             Some("Your domain is suspended")
         } else if !self.has_private_address {
             Some("No person has a private address")
@@ -279,13 +263,12 @@ impl Page {
         {
             Some("No user has confirmed their private address")
         } else {
-            (!choice.was_up).then_some("We have not reached your server yet")
+            (!self.automatic.was_up).then_some("We have not reached your server yet")
         }
     }
 
     fn waits(&self) -> Vec<Wait> {
-        let after = self.automatic.as_ref().and_then(|it| it.after);
-        let chosen = after.map_or(0, |after| after.as_secs() / 60);
+        let chosen = self.automatic.after.map_or(0, |after| after.as_secs() / 60);
         let wait = |minutes: u64| Wait {
             minutes,
             text: match minutes {
@@ -320,7 +303,7 @@ mod tests {
             },
             reading: Reading::On,
             may_read: true,
-            level: level::PEOPLE_LIST,
+            level: level::NEWEST,
             keeps_readable: true,
             has_list: true,
             is_away: true,
@@ -337,13 +320,13 @@ mod tests {
                 rows: vec![Row::new(&domain, &inbox, LinkState::Bounced)],
                 pager: Pager::new("/", 2, 400),
             },
-            automatic: Some(AutomaticLinks {
+            automatic: AutomaticLinks {
                 after: Some(Duration::from_secs(1_800)),
                 tells_return: true,
                 was_up: true,
                 last_run: Some(Timestamp(1)),
                 is_declined: false,
-            }),
+            },
             validity: Some(Validity {
                 until: Timestamp(1),
                 may_last_longer: true,

@@ -29,8 +29,6 @@ pub(super) struct Parameters {
 #[template(path = "customer/inbox_admin/person.html")]
 struct Page {
     frame: Frame,
-    /// The cluster's feature level.
-    level: u32,
     /// The domain has a list of recipients that no source replaces.
     has_own_list: bool,
     form: PersonForm,
@@ -103,7 +101,6 @@ impl Page {
         let cluster = &admin.portal.cluster;
         let mut page = Self {
             frame: admin.frame(),
-            level: cluster.level(),
             ..Self::default()
         };
         let (mailbox, now) = (mailbox.to_owned(), cluster.time());
@@ -133,16 +130,6 @@ impl Page {
 
     fn has_directory_id(&self) -> bool {
         (self.stored.as_ref()).is_some_and(|it| !it.inbox.directory_id.is_empty())
-    }
-
-    /// Whether the feature level has private addresses and groups.
-    fn has_people(&self) -> bool {
-        self.level >= level::PEOPLE
-    }
-
-    /// Whether the feature level has names, and disabled people.
-    fn has_names(&self) -> bool {
-        self.level >= level::PEOPLE_LIST
     }
 }
 

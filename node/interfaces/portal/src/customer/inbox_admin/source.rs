@@ -1,8 +1,8 @@
 //! The choice whether the source of a domain's recipients also feeds its people. Pages call it "your directory".
 
 use axum::response::Response;
-use holdfast_ledger::{KvError, KvRead, level, query};
-use holdfast_mail::released::without_error_numbers;
+use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::recipient_source::shown_url;
 
@@ -36,8 +36,7 @@ impl Feed {
 impl Source {
     /// `None`: the domain has no source that could feed its people.
     pub(super) fn read(view: &dyn KvRead, domain: &Domain) -> Result<Option<Self>, KvError> {
-        let is_upgraded = query::level(view)? >= level::PEOPLE_LIST;
-        let Some(record) = query::source(view, domain)?.filter(|_| is_upgraded) else {
+        let Some(record) = query::source(view, domain)? else {
             return Ok(None);
         };
         let has_consent = query::people_feeder(view, domain)?.is_some();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, KvRead, Silence, level, query};
+use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, KvRead, Silence, query};
 use holdfast_mail::{Domain, MessageId, Sentence, Timestamp};
 use holdfast_operations::mail_action::by_customer::{self, disposal, message_ids};
 use holdfast_operations::mail_action::{Action, ActionResult, Selection};
@@ -207,19 +207,15 @@ impl Form<'_> {
         }
         let number = count(messages.len() as u64, "message");
         let named: Vec<String> = messages.iter().map(|(row, _)| row.id.to_string()).collect();
-        let afterwards = if level >= level::FATES {
-            "The mail is then listed under Bounced, or under Dropped if its sender cannot be notified."
-        } else {
-            "The mail is permanently removed."
-        };
         Ok(Question {
             messages,
             ..self.question(
                 format!("Bounce {number}?"),
-                vec![format!(
+                vec![
                     "The senders are notified that their mail was not delivered to these recipients. You cannot undo \
-                     this. {afterwards}"
-                ).into()],
+                     this. The mail is then listed under Bounced, or under Dropped if its sender cannot be notified."
+                        .into(),
+                ],
                 format!("Bounce {number}"),
                 &[("confirmed", "yes".to_owned()), ("id", named.join(","))],
             )

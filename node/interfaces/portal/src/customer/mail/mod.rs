@@ -12,7 +12,7 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::query::DomainRecord;
-use holdfast_ledger::{KvError, KvRead, Policy, Seq, level, query};
+use holdfast_ledger::{KvError, KvRead, Policy, Seq, query};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::mail_action::by_customer;
 use holdfast_operations::mail_search::rejected::{self, Rejections};
@@ -307,10 +307,6 @@ fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
 }
 
 fn about(list: &List, policy: &Policy, feature_level: u32) -> String {
-    if list.state.is_finished() && feature_level < level::FATES {
-        return "This list becomes available when your provider has finished upgrading this service."
-            .to_owned();
-    }
     let kept = kept_undelivered(policy, feature_level);
     match list.state {
         MailState::Queued | MailState::Refused | MailState::OnHold | MailState::Deleted => {

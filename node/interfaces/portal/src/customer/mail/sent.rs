@@ -9,7 +9,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::query::{self, SENT_LISTED_FOR, SentMail};
-use holdfast_ledger::{Ended, KvError, KvRead, Metered, Seq, level};
+use holdfast_ledger::{Ended, KvError, KvRead, Metered, Seq};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::{Address, Domain, Summary, Timestamp};
 use holdfast_message::shown;
@@ -80,8 +80,6 @@ pub(crate) struct Message {
 struct ListPage {
     frame: Frame,
     parameters: SentQuery,
-    /// The cluster has the feature level of this list.
-    is_kept: bool,
     listed_for: Duration,
     may_read: bool,
     messages: Vec<Message>,
@@ -115,7 +113,6 @@ pub(crate) async fn list(
     render(&ListPage {
         frame: Frame::new(&who, domain.as_str(), "mail"),
         parameters,
-        is_kept: portal.cluster.level() >= level::SENT_LISTS,
         listed_for: SENT_LISTED_FOR,
         may_read: rights.shows_blind_copies(),
         messages,

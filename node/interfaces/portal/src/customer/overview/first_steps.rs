@@ -1,6 +1,6 @@
 //! The steps from a new account to a protected domain. Each is derived from the state, so nothing is ticked by hand.
 
-use holdfast_ledger::{KvError, level, query};
+use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::state::{Kind, States};
 
@@ -70,19 +70,14 @@ pub(crate) fn read(
     status: &DomainStatus,
 ) -> Result<FirstSteps, KvError> {
     let view = &portal.cluster.view();
-    // Below this level the cluster checks no zones and sends no notices, so the steps could never be finished.
-    if query::level(view)? < level::EVENTS {
-        return Ok(FirstSteps::default());
-    }
     let DomainStatus { policy, state, .. } = status;
     let is_fetched = policy.signed_in_only || policy.atrn;
     let is_up = status.reach.as_ref().is_some_and(|it| it.down.is_none());
     // Use the stored result: a node that has just started has not checked the zone, and must not show the steps again.
     let was_protected = query::zone(view, domain)?.is_some_and(|it| it.was_protected);
     let targets = query::targets(view, Some(domain))?;
-    let wants_inboxes = status.offers_reading()
-        && query::level(view)? >= level::OUTAGE_MAILS
-        && !query::automatic_links(view, domain)?.is_declined;
+    let wants_inboxes =
+        status.offers_reading() && !query::automatic_links(view, domain)?.is_declined;
     let people = if wants_inboxes {
         States::new(view, &portal.cluster.service(), status.now).prepared_people(domain)?
     } else {

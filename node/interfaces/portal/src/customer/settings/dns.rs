@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::checkup::{About, Finding, Weight};
-use holdfast_mail::released::{finding_for_customers, fix_on_dns_page, without_error_numbers};
+use holdfast_mail::own_sentences::{finding_for_customers, fix_on_dns_page, without_error_numbers};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::domains::check::zone::{Advice, ZoneFindings};
 use holdfast_operations::domains::setup::restored;

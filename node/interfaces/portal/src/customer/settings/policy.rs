@@ -11,7 +11,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::{
     Command, Filter, KvError, KvRead, NETWORKS_MAX, PickupAcl, Policy, PolicyChange, Probation,
-    SenderCheck, WhileUp, level, query,
+    SenderCheck, WhileUp, query,
 };
 use holdfast_mail::{Domain, Network};
 use holdfast_operations::domains::lifetime::{self, Scope};
@@ -52,11 +52,9 @@ struct Page {
     yes: Vec<Choice>,
     no: Vec<Choice>,
     while_up: &'static str,
-    /// Whether every node can pass sessions through to the primary.
-    can_pass: bool,
-    /// The selected sender check. Empty: the cluster's feature level has no sender checks.
+    /// The selected sender check.
     sender_check: &'static str,
-    /// The selected filter mode. Empty: the cluster's feature level has no filters.
+    /// The selected filter mode.
     mail_filter: &'static str,
     /// Whether the operator has configured filters.
     has_filters: bool,
@@ -65,8 +63,6 @@ struct Page {
     networks: String,
     /// Each field with the value that the page shows.
     shown: Vec<(&'static str, String)>,
-    /// Whether the feature level keeps undelivered mail listed, and sends no bounce to forged senders.
-    has_fates: bool,
     /// How long finished mail is kept.
     kept: String,
     grace: Option<Grace>,
@@ -104,7 +100,6 @@ pub(crate) async fn show(
         PickupAcl::Networks(networks) => (false, networks),
     };
     let networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
-    let cluster_level = portal.cluster.level();
     render(&Page {
         frame: Frame::new(&who, record.name.as_str(), "settings"),
         lifetime: choices(&offered, chosen.lifetime, "no limit, except the quota"),
@@ -134,26 +129,16 @@ pub(crate) async fn show(
             "do not remember: ask every time",
         ),
         while_up: while_up_word(policy.while_up),
-        can_pass: cluster_level >= level::PASSED_SESSIONS,
-        sender_check: if cluster_level >= level::SENDER_CHECKS {
-            policy.sender_check.word()
-        } else {
-            ""
-        },
-        mail_filter: if cluster_level >= level::FILTERS {
-            policy.filter.word()
-        } else {
-            ""
-        },
+        sender_check: policy.sender_check.word(),
+        mail_filter: policy.filter.word(),
         has_filters: !portal.inbound.load().filters.is_empty(),
         full_for_good: policy.full_for_good,
         anybody,
         networks: networks.join("\n"),
         shown: shown(&policy, anybody, &networks),
-        has_fates: cluster_level >= level::FATES,
         kept: format!(
             "{} {}",
-            mail::kept_undelivered(&policy, cluster_level),
+            mail::kept_undelivered(&policy, portal.cluster.level()),
             mail::kept_delivered(&policy)
         ),
         grace: Grace::read(&portal, &view, &record.name)?,
@@ -315,7 +300,7 @@ fn policy_change(fields: &Fields) -> Result<PolicyChange, Problem> {
         probe_ms: span(fields, "probe")?,
         yes_ms: span(fields, "yes")?,
         no_ms: span(fields, "no")?,
-        // Setting `defer` turns `pass` off, so `pass` is only ever sent as true. Older nodes do not know that field.
+        // Setting `defer` turns `pass` off, so `pass` is only ever sent as true.
         defer: while_up.map(|mode| mode == WhileUp::Defer),
         pass: (while_up == Some(WhileUp::Pass)).then_some(true),
         sender_check: one_of(fields, "senders", &checks, SenderCheck::word)?.map(Into::into),

@@ -13,10 +13,10 @@ use holdfast_decoder::lists::Uploaded;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Command, RECIPIENTS_MAX, Refusal, SourceRecord};
 use holdfast_mail::{Domain, Sentence, Timestamp};
+use holdfast_operations::Error;
 use holdfast_operations::domains::recipient_source;
 use holdfast_operations::domains::recipients::{self, Change, ENTRIES_MAX, Mode, loss_sentence};
 use holdfast_operations::domains::state::Kind;
-use holdfast_operations::{Error, Fix};
 use holdfast_recipient_files::{Difference, EVERYONE};
 
 use crate::Portal;
@@ -236,20 +236,13 @@ pub(crate) async fn change(
     let listed = query::recipients(&portal.cluster.view(), &domain, None, usize::MAX)?;
     let listed = listed.into_iter().collect();
     let difference = Difference::between(&listed, &asked.add, &asked.remove, asked.replace);
-    let change = Change {
-        is_confirmed: fields.get("lose") == "yes",
-        ..Change::from_difference(&difference, asked.replace)
-    };
-    let lost = query::loss(&portal.cluster.view(), &domain)?.map_or(0, |loss| loss.names);
-    let removal = match recipients::preview(&portal.cluster, &domain, &change).await {
-        Ok(changed) if changed.lost > lost => MassRemoval::Guarded,
-        Ok(_) => MassRemoval::None,
-        Err(error) if error.fix == Some(Fix::ConfirmRemoval) => MassRemoval::Unguarded,
-        Err(why) => return Err(why.into()),
-    };
+    let change = Change::from_difference(&difference, asked.replace);
     let is_bulk = !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
-    if removal == MassRemoval::Unguarded || is_bulk && fields.get("do") != "confirm" {
-        return preview(&posted.who, &record, difference, &asked, removal);
+    if is_bulk && fields.get("do") != "confirm" {
+        let lost = query::loss(&portal.cluster.view(), &domain)?.map_or(0, |loss| loss.names);
+        let foreseen = recipients::preview(&portal.cluster, &domain, &change).await?;
+        let is_mass_removal = foreseen.lost > lost;
+        return preview(&posted.who, &record, difference, &asked, is_mass_removal);
     }
     // The first names of an empty list turn it on too, and so does the removal of `*`.
     if !change.is_empty() && is_chosen_without_effect(&portal, &domain)? {
@@ -332,18 +325,9 @@ struct Preview {
     is_everyone: bool,
     /// The added names replace the whole list.
     keeps_no_name: bool,
-    removal: MassRemoval,
+    /// The change removes most of the list. The names stay accepted until the customer confirms their loss.
+    is_mass_removal: bool,
     left_out: Vec<String>,
-}
-
-/// What happens if the change removes most of a list.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum MassRemoval {
-    None,
-    /// The names stay accepted until the customer confirms their loss.
-    Guarded,
-    /// The cluster's feature level keeps no lost names.
-    Unguarded,
 }
 
 impl Preview {
@@ -365,7 +349,7 @@ fn preview(
     record: &DomainRecord,
     difference: Difference,
     asked: &ListEdit,
-    removal: MassRemoval,
+    is_mass_removal: bool,
 ) -> Result<Response, Problem> {
     let after = difference.kept + difference.added.len();
     if after > RECIPIENTS_MAX && !difference.added.is_empty() {
@@ -388,7 +372,7 @@ fn preview(
             )
         },
         is_everyone: difference.added.iter().any(|name| name == EVERYONE),
-        removal,
+        is_mass_removal,
         keeps_no_name: asked.replace && difference.kept == 0,
         left_out: asked.left_out.clone(),
         difference,

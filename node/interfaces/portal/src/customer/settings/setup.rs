@@ -6,7 +6,7 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::query::DomainRecord;
-use holdfast_mail::released::without_error_numbers;
+use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::domains::setup::node_addresses::Published;
 use holdfast_operations::domains::setup::{Guide, Product, guide};

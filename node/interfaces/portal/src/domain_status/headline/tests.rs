@@ -44,9 +44,9 @@ fn idle() -> DomainStatus {
     }
 }
 
-fn bounced(messages: u64) -> Option<Bounced> {
+fn bounced(messages: u64) -> Bounced {
     let since = minutes_ago(24 * 60);
-    Some(Bounced { messages, since })
+    Bounced { messages, since }
 }
 
 fn in_23_hours() -> Kind {
@@ -141,7 +141,7 @@ fn the_headline_says_what_matters_most() {
             "Your server is up. New mail that arrives",
         ),
         (
-            with(|s| (s.bounced, s.has_only_delivered) = (None, false)),
+            with(|s| s.has_only_delivered = false),
             State::Idle,
             Tone::Good,
             "No mail is queued",
@@ -312,7 +312,7 @@ fn mail_that_ended_otherwise_is_never_called_delivered() {
             with(|s| (s.tally.deleted, s.charged.messages) = (1, 1)),
             None,
         ),
-        // Below feature level 6, only the usage knows of dropped mail.
+        // Only the usage knows of dropped mail that is no longer listed.
         (with(|s| s.has_only_delivered = false), None),
     ] {
         let summary = summary(status);

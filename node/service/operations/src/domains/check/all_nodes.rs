@@ -100,10 +100,9 @@ fn from_wire(reply: CheckReply) -> Result<Vec<Finding>, String> {
     }
     let finding = |finding: wire::Finding| Finding {
         about: match finding.about {
-            None => holdfast_mail::released::finding_about(&finding.what),
             Some(1) => About::Primary,
             Some(2) => About::Node,
-            Some(_) => About::Zone,
+            _ => About::Zone,
         },
         weight: match finding.weight {
             0 => Weight::Fault,

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Reply, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Reply, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_system::ticker::Ticker;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::removal;
 use crate::audit::{commit, deadline};
 use crate::domains::names;
 use crate::{Error, Person};
@@ -89,16 +88,7 @@ impl Due {
 /// Expires the mail on hold of a cancelled domain. If no mail is open, ends the cancellation.
 async fn end_cancellation(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
     let person = Person::service(AUDIT_NAME, cluster);
-    let has_open_mail = query::charged(&cluster.view(), domain)?.messages > 0;
-    if cluster.level() < level::RETIREMENT {
-        // The removal would delete undelivered mail, so the domain stays cancelled until the upgrade is finalized.
-        if has_open_mail || query::has_undelivered_mail(&cluster.view(), domain)? {
-            return Ok(());
-        }
-        if query::is_cancellation_over(&cluster.view(), domain, cluster.time())? {
-            removal::purge(cluster, &person, domain).await?;
-        }
-    } else if has_open_mail {
+    if query::charged(&cluster.view(), domain)?.messages > 0 {
         let owner = domain.clone();
         for command in cluster
             .read_long(move |view| expiries(view, &owner))

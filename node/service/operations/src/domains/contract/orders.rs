@@ -2,9 +2,7 @@
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::{
-    Command, Order, PolicyChange, REFERENCE_BYTES_MAX, Refusal, Terms, level, query,
-};
+use holdfast_ledger::{Command, Order, PolicyChange, REFERENCE_BYTES_MAX, Refusal, Terms, query};
 
 use super::proof;
 use crate::domains::change::Change;
@@ -35,7 +33,7 @@ pub fn place<'a>(
         };
         terms.change_policy(&wanted.policy);
         let rival = query::order(&cluster.view(), &domain)?.filter(|it| it.reference != reference);
-        let Some(rival) = rival.filter(|_| cluster.level() >= level::CUSTOMER_LIFE) else {
+        let Some(rival) = rival else {
             let command = Command::PlaceOrder {
                 domain,
                 reference,

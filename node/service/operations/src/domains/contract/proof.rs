@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, KvError, KvRead, ORDER_TIME, Order, Refusal, level, query};
+use holdfast_ledger::{Command, KvError, KvRead, ORDER_TIME, Order, Refusal, query};
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::ascii;
@@ -115,8 +115,7 @@ impl Awaited for Order {
         if !awaits_former_mail(&cluster.view(), &self.name).is_ok_and(|waits| !waits) {
             return;
         }
-        let is_old = cluster.time().since(self.ordered_at) >= ORDER_TIME
-            && cluster.level() >= level::CUSTOMER_LIFE;
+        let is_old = cluster.time().since(self.ordered_at) >= ORDER_TIME;
         let checker = Person::service(CHECKER, cluster);
         let recorded = match check(cluster, &self).await {
             Ok(()) => accept(cluster, &checker, &self).await,

@@ -69,11 +69,7 @@ pub(crate) fn may_go_on(began: Instant) -> Result<(), Error> {
 
 /// Purges cached answers and the oldest finished mail, until one command can delete the rest.
 /// Stops as soon as the domain cannot be removed.
-pub(crate) async fn purge(
-    cluster: &Cluster,
-    person: &Person,
-    domain: &Domain,
-) -> Result<(), Error> {
+async fn purge(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
     let began = Instant::now();
     let mut has_many_answers = query::has_many_cached_answers(&cluster.view(), domain)?;
     while has_many_answers {

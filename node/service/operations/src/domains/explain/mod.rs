@@ -7,11 +7,11 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, Counts, DomainRecord, Reach, ReceiveSession};
 use holdfast_ledger::{
     FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, KvError, KvRead, PickupAcl, Policy, PolicyChange,
-    Primary, Probation, SenderCheck, Stop, WhileUp, kept_for, level,
+    Primary, Probation, SenderCheck, Stop, WhileUp, kept_for,
 };
 use holdfast_mail::checkup::Leaves;
+use holdfast_mail::own_sentences::{down_reason, without_error_numbers};
 use holdfast_mail::readable::{bytes, span, span_in_words};
-use holdfast_mail::released::{down_reason, without_error_numbers};
 use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_transport::primary::real_mail::RealMail;
 use holdfast_transport::primary::{better_host, health};
@@ -70,8 +70,7 @@ pub fn sentences(
         defers_senders: better_host::is_expected(view, domain, &policy)?,
         own: &query::own_policy(view, domain)?,
         plan: query::subscription(view, domain)?.as_ref(),
-        refuses_real_mail: real_mail.refused_share()?.is_some()
-            || query::has_level_9_alarm(view, domain)?,
+        refuses_real_mail: real_mail.refused_share()?.is_some(),
         stored: query::quota_used(view, domain)?,
         lost: query::loss(view, domain)?.map_or(0, |loss| loss.names),
         level: query::level(view)?,
@@ -357,7 +356,6 @@ fn arrival(facts: &Facts<'_>) -> String {
 /// What counts against the quota. `None`: there is no quota.
 fn quota(facts: &Facts<'_>) -> Option<String> {
     facts.policy.quota_bytes.or(facts.policy.quota_messages)?;
-    let open = "The quota counts mail that is queued, refused, on hold or deleted";
     let rest = match facts.policy.quota_bytes {
         Some(quota) if facts.stored.bytes > 0 && !is_full(facts.policy, facts.stored) => {
             let rest = bytes(quota.saturating_sub(facts.stored.bytes));
@@ -365,14 +363,11 @@ fn quota(facts: &Facts<'_>) -> Option<String> {
         }
         _ => String::new(),
     };
-    Some(if facts.level < level::FATES {
-        format!("{open}.{rest}")
-    } else {
-        format!(
-            "{open}, with each envelope above {} KiB. Finished mail does not count.{rest}",
-            FREE_ENVELOPE_BYTES / 1024
-        )
-    })
+    Some(format!(
+        "The quota counts mail that is queued, refused, on hold or deleted, with each envelope above {} KiB. Finished \
+         mail does not count.{rest}",
+        FREE_ENVELOPE_BYTES / 1024
+    ))
 }
 
 fn primary(facts: &Facts<'_>) -> String {
@@ -479,17 +474,12 @@ fn lifetime(facts: &Facts<'_>) -> String {
 fn bounces(facts: &Facts<'_>) -> &'static str {
     match facts.policy.sender_check {
         SenderCheck::Off => "bounces",
-        _ if facts.level < level::FATES => "bounces if its sender is authenticated",
         _ => "bounces unless its sender looks forged",
     }
 }
 
 /// How long finished mail can be delivered again.
 fn kept(facts: &Facts<'_>) -> String {
-    if facts.level < level::FATES {
-        return "Finished mail is not kept until the upgrade of this service is finalized."
-            .to_owned();
-    }
     let kept = |time: Duration| match time {
         Duration::ZERO => "is not kept".to_owned(),
         time => format!(

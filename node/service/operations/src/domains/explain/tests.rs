@@ -1,3 +1,4 @@
+use holdfast_ledger::level;
 use holdfast_mail::{Network, NodeId};
 
 use super::*;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{Command, GRACE_TIME, KvError, KvRead, Policy, level};
+use holdfast_ledger::{Command, GRACE_TIME, KvError, KvRead, Policy};
 use holdfast_mail::readable::{count, span_in_words};
 use holdfast_mail::{Domain, Sentence, Timestamp};
 
@@ -42,7 +42,6 @@ pub struct Shortened {
     pub first: Option<Timestamp>,
     pub grace_until: Option<Timestamp>,
     is_of_plan: bool,
-    is_finalized: bool,
 }
 
 /// What the commands would do to the lifetime of queued mail. It includes a grace that is running already.
@@ -86,7 +85,6 @@ impl Shortened {
             before: Some(Duration::ZERO),
             first: Some(Timestamp(u64::MAX)),
             is_of_plan: matches!(scope, Scope::Plan(_)),
-            is_finalized: query::level(view)? >= level::GRACE,
             ..Self::default()
         };
         let mut owners = BTreeSet::new();
@@ -173,14 +171,10 @@ impl Shortened {
 
     /// Why the change is not made, unless a person asks that the mail expires now.
     pub fn refusal(&self) -> Option<String> {
-        let why = if self.is_finalized {
-            "this change gives no grace period"
-        } else {
-            "the cluster gives no grace period until its upgrade is finalized"
-        };
         (self.ending > 0).then(|| {
             format!(
-                "a {} would make {} expire at once or within a day, and {why}; nothing was changed",
+                "a {} would make {} expire at once or within a day, and this change gives no grace period; \
+                 nothing was changed",
                 self.change(),
                 count(self.ending, "queued message")
             )

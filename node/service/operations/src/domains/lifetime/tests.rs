@@ -1,5 +1,5 @@
 use holdfast_fixtures::ledger::{TestState, domain};
-use holdfast_ledger::{PlanChange, PolicyChange, Route};
+use holdfast_ledger::{PlanChange, PolicyChange, Route, level};
 
 use super::*;
 
@@ -43,8 +43,8 @@ fn pass(state: &mut TestState, ms: u64) {
 }
 
 /// a.example has 30 days from its plan, a message of six days and a new one.
-fn outage(level: u32) -> TestState {
-    let mut state = TestState::at_level(level);
+fn outage() -> TestState {
+    let mut state = TestState::at_level(level::NEWEST);
     state.enter(plan("long", 30 * DAY));
     state.enter(plan("cheap", 5 * DAY));
     state.add("a.example");
@@ -81,7 +81,7 @@ fn shortenings() -> [(Option<Command>, Command); 5] {
 #[test]
 fn every_interface_says_beforehand_what_the_ledger_then_does() {
     for (first, change) in shortenings() {
-        let mut state = outage(level::GRACE);
+        let mut state = outage();
         if let Some(first) = first {
             state.enter(first);
         }
@@ -105,29 +105,8 @@ fn every_interface_says_beforehand_what_the_ledger_then_does() {
 }
 
 #[test]
-fn before_the_upgrade_is_finalized_every_interface_refuses_to_end_mail() {
-    for (first, change) in shortenings() {
-        let mut state = outage(level::GRACE - 1);
-        if let Some(first) = first {
-            state.enter(first);
-        }
-        assert_eq!(
-            of_a(&state, &[change]).unwrap().refusal().unwrap(),
-            "a queue lifetime of 5 days instead of 30 days would make 1 queued message expire at once or within a day, and the \
-             cluster gives no grace period until its upgrade is finalized; nothing was changed"
-        );
-        let mild = of_a(&state, &[hold("a.example", 10 * DAY)]).unwrap();
-        assert_eq!(mild.refusal(), None);
-        assert_eq!(
-            mild.sentences()[1].to_string(),
-            "The first expires at 2027-01-25 08:00 UTC."
-        );
-    }
-}
-
-#[test]
 fn a_grace_is_about_older_mail_until_it_is_undone_or_ended() {
-    let mut state = outage(level::GRACE);
+    let mut state = outage();
     assert_eq!(of_a(&state, &[hold("a.example", 0)]), None);
     state.enter(hold("a.example", 60_000));
     pass(&mut state, 20 * HOUR);
@@ -147,7 +126,7 @@ fn a_grace_is_about_older_mail_until_it_is_undone_or_ended() {
 
 #[test]
 fn a_plan_counts_the_domains_that_have_its_lifetime_with_their_hosts() {
-    let mut state = outage(level::GRACE);
+    let mut state = outage();
     for name in ["hosts.example", "own.example", "idle.example"] {
         state.add(name);
         state.enter(subscribe(name, Some("long"), false));
@@ -184,7 +163,7 @@ fn a_plan_counts_the_domains_that_have_its_lifetime_with_their_hosts() {
 
 #[test]
 fn a_long_queue_is_counted_whole() {
-    let mut state = outage(level::GRACE);
+    let mut state = outage();
     // More rows than one read returns.
     const MESSAGES: usize = 1_024;
     for _ in 0..MESSAGES {
@@ -196,7 +175,7 @@ fn a_long_queue_is_counted_whole() {
 
 #[test]
 fn a_host_that_becomes_a_domain_does_not_lose_its_mail_to_the_default_lifetime() {
-    let mut state = outage(level::GRACE);
+    let mut state = outage();
     state.enter(Command::SetRoute {
         domain: domain("a.example"),
         route: Route {

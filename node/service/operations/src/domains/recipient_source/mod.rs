@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use axum::http::uri::Authority;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, RECIPIENTS_MAX, Reply, Source, SourceRecord, level, query};
+use holdfast_ledger::{Command, RECIPIENTS_MAX, Reply, Source, SourceRecord, query};
 use holdfast_mail::Domain;
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::printable::controls;
@@ -188,8 +188,7 @@ async fn store(
     fetched: Result<List, String>,
     is_confirmed: bool,
 ) -> Result<Changed, Error> {
-    let is_partial = cluster.level() >= level::PARTIAL_LISTS
-        && matches!(&fetched, Ok(list) if list.gap.as_ref().is_some_and(Gap::is_normal));
+    let is_partial = matches!(&fetched, Ok(list) if list.gap.as_ref().is_some_and(Gap::is_normal));
     let outcome = match fetched {
         Ok(List { names, .. }) if is_partial => add(cluster, person, record, names).await,
         Ok(List {

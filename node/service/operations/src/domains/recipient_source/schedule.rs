@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, FETCHER, KvError, KvRead, Reply, SourceRecord, level, query};
+use holdfast_ledger::{Command, FETCHER, KvError, KvRead, Reply, SourceRecord, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_system::ticker::Ticker;
 use tokio::sync::Semaphore;
@@ -97,9 +97,6 @@ async fn refresh(cluster: Cluster, record: SourceRecord) {
 
 /// Records the attempt first: if the fetch crashes this node, the next leader does not repeat it at once.
 async fn begin(cluster: &Cluster, record: &SourceRecord) -> bool {
-    if cluster.level() < level::FETCHES_BEGIN {
-        return true;
-    }
     let domain = record.domain.clone();
     let version = record.version;
     let begun = cluster.propose(

@@ -8,16 +8,16 @@ use holdfast_cluster::ProposeError;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
     Command, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, Refusal,
-    is_collapse, is_wipe, level, query,
+    is_collapse, is_wipe, query,
 };
 use holdfast_mail::readable::count;
 use holdfast_mail::{Domain, MessageId, Timestamp};
-use holdfast_recipient_files::{Difference, EVERYONE};
+use holdfast_recipient_files::Difference;
 pub use holdfast_recipient_files::{NotARecipient, recipient as parse};
 use tokio::time::Instant;
 
 use crate::audit::{commit, deadline, done};
-use crate::{Error, Fix, Person};
+use crate::{Error, Person};
 
 /// The limit for one list in a request. It leaves room for duplicates.
 pub const ENTRIES_MAX: usize = 2 * RECIPIENTS_MAX;
@@ -162,13 +162,6 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
     if is_collapse(listed, removed, lost, found)
         || is_replacement && is_wipe(query::level(view)?, listed, removed, lost)
     {
-        if query::level(view)? < level::GRACE && !change.is_confirmed {
-            let why = format!(
-                "the list would lose {removed} of its {listed} names, and their mail would be rejected at once: this service \
-                 keeps no lost names until its upgrade is finalized"
-            );
-            return Err(Error::conflict(why).unchanged().with(Fix::ConfirmRemoval));
-        }
         lost_after += removed;
     }
     let confirmed = if change.is_confirmed { lost_after } else { 0 };
@@ -215,8 +208,7 @@ pub fn change<'a>(
 /// waits.
 const PIECES_AT_ONCE: usize = 16;
 
-/// Changes the list in one entry, so that the ledger sees how much it loses. At an older feature level, a long change
-/// takes effect in pieces.
+/// Changes the list in one entry, so that the ledger sees how much it loses.
 async fn propose(
     cluster: &Cluster,
     person: &Person,
@@ -237,9 +229,6 @@ async fn propose(
         return commit(cluster, person.gives(command), until)
             .await
             .map(drop);
-    }
-    if cluster.level() < level::IMPORTS {
-        return in_pieces(cluster, person, domain, change, until).await;
     }
     if distinct(&change.add).len() > RECIPIENTS_MAX {
         return Err(Refusal::TooManyRecipients.into());
@@ -298,51 +287,6 @@ fn pieces(add: &[String], remove: &[String]) -> Vec<(Vec<String>, Vec<String>)> 
 /// The names in lower case, as the list has them.
 fn distinct(names: &[String]) -> BTreeSet<String> {
     names.iter().map(|name| name.to_lowercase()).collect()
-}
-
-/// Changes the list as versions before [`level::IMPORTS`] do. Each piece takes effect by itself, so a failure leaves a
-/// part of the change.
-async fn in_pieces(
-    cluster: &Cluster,
-    person: &Person,
-    domain: &Domain,
-    change: Change,
-    until: Instant,
-) -> Result<(), Error> {
-    let listed = query::recipients(&cluster.view(), domain, None, usize::MAX)?;
-    let listed: BTreeSet<String> = listed.into_iter().collect();
-    // For some time, the list has the old and the new names.
-    if distinct(&change.add).union(&listed).count() > RECIPIENTS_MAX {
-        return Err(Refusal::TooManyRecipients.into());
-    }
-    let (add, remove) = in_order(&listed, change);
-    for (add, remove) in pieces(&add, &remove) {
-        let command = Command::SetRecipients {
-            domain: domain.clone(),
-            add,
-            remove,
-            clear: false,
-        };
-        commit(cluster, person.gives(command), until).await?;
-    }
-    Ok(())
-}
-
-/// The names to add first, and those to remove afterwards. A name that was accepted before and is on the new list is
-/// never rejected in between.
-fn in_order(listed: &BTreeSet<String>, change: Change) -> (Vec<String>, Vec<String>) {
-    let (mut add, mut remove) = (change.add, change.remove);
-    let new = distinct(&add);
-    if change.clear {
-        remove.extend(listed.iter().cloned());
-    }
-    remove.retain(|name| !new.contains(&name.to_lowercase()));
-    // An empty list accepts all names, and a list with one name rejects the others.
-    if listed.is_empty() && !new.contains(EVERYONE) {
-        add.insert(0, EVERYONE.to_owned());
-        remove.push(EVERYONE.to_owned());
-    }
-    (add, remove)
 }
 
 /// Confirms the mass removal at `lost_at`, so that its names are rejected. Returns their number.

@@ -1,4 +1,5 @@
 use holdfast_fixtures::ledger::TestState;
+use holdfast_ledger::level;
 use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 
 use super::*;
@@ -33,8 +34,8 @@ fn users(numbers: std::ops::Range<u32>) -> Vec<String> {
     numbers.map(|number| format!("user{number}")).collect()
 }
 
-fn with_40_names(level: u32) -> TestState {
-    let mut state = TestState::at_level(level);
+fn with_40_names() -> TestState {
+    let mut state = TestState::at_level(level::NEWEST);
     state.add("a.example");
     replace(&mut state, users(0..40));
     state
@@ -68,12 +69,12 @@ fn a_failed_export_loses_names_and_the_next_good_one_leaves_nothing_to_confirm()
         Vec::new(),
     ];
     for (bad, lost) in failed.into_iter().zip([40, 37, 40, 40]) {
-        let mut state = with_40_names(level::GRACE);
+        let mut state = with_40_names();
         assert_eq!(replace(&mut state, bad.clone()).2, lost);
         assert_eq!(replace(&mut state, bad), (0, 0, lost));
         assert_eq!(replace(&mut state, users(0..40)).2, 0);
     }
-    let mut state = with_40_names(level::GRACE);
+    let mut state = with_40_names();
     assert_eq!(
         replace(&mut state, users(20..41)),
         (1, 20, 0),
@@ -83,28 +84,9 @@ fn a_failed_export_loses_names_and_the_next_good_one_leaves_nothing_to_confirm()
 
 #[test]
 fn a_second_failed_export_loses_what_the_first_has_left() {
-    let mut state = with_40_names(level::GRACE);
+    let mut state = with_40_names();
     assert_eq!(replace(&mut state, users(0..3)), (0, 37, 37));
     assert_eq!(replace(&mut state, names(&["unauthorized"])), (1, 3, 40));
-}
-
-#[test]
-fn before_the_upgrade_is_finalized_a_list_loses_most_names_only_if_that_is_confirmed() {
-    let state = with_40_names(level::GRACE - 1);
-    let mut change = Change {
-        remove: users(0..21),
-        ..Change::default()
-    };
-    let why = foresee(&state.kv, &domain(), &change)
-        .unwrap_err()
-        .to_string();
-    assert!(
-        why.starts_with("the list would lose 21 of its 40 names"),
-        "{why}"
-    );
-    change.is_confirmed = true;
-    let changed = foresee(&state.kv, &domain(), &change).unwrap();
-    assert_eq!((changed.lost, changed.confirmed), (0, 21));
 }
 
 #[test]
@@ -117,35 +99,4 @@ fn a_long_change_comes_in_pieces_that_fit_into_a_command() {
         sizes.collect::<Vec<_>>(),
         [(max, 0), (max, 0), (1, 0), (0, 1)]
     );
-}
-
-#[test]
-fn a_change_that_takes_effect_in_pieces_refuses_no_name_of_the_new_list_meanwhile() {
-    let order = |listed: &[&str], add: &[&str], remove: &[&str], clear| {
-        let listed = names(listed).into_iter().collect();
-        let (add, remove) = (names(add), names(remove));
-        in_order(
-            &listed,
-            Change {
-                add,
-                remove,
-                clear,
-                is_confirmed: false,
-            },
-        )
-    };
-    assert_eq!(
-        order(&["ann", "joe"], &["Joe", "zoe"], &[], true),
-        (names(&["Joe", "zoe"]), names(&["ann"]))
-    );
-    assert_eq!(
-        order(&["ann", "joe"], &["zoe"], &["zoe", "ann"], false),
-        (names(&["zoe"]), names(&["ann"]))
-    );
-    assert_eq!(
-        order(&[], &["ann", "zoe"], &[], false),
-        (names(&["*", "ann", "zoe"]), names(&["*"])),
-        "an empty list refuses no name"
-    );
-    assert_eq!(order(&[], &["*"], &[], true), (names(&["*"]), vec![]));
 }

@@ -1,7 +1,7 @@
 //! Commits changed settings of a domain or a plan, after checking what they do to the lifetime of queued mail.
 
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, Refusal, level};
+use holdfast_ledger::{Command, Refusal};
 
 use crate::domains::lifetime::{self, Scope, Shortened};
 use crate::{Error, Fix, Person};
@@ -29,7 +29,7 @@ impl SettingsChange {
         }
         let mut entries = vec![self.commands];
         // This can end mail, so it is proposed only after the change has succeeded.
-        if self.expire_now && cluster.level() >= level::GRACE {
+        if self.expire_now {
             entries.push(vec![match self.scope.clone() {
                 Scope::Domain(domain) => Command::EndGrace { domain },
                 Scope::Plan(name) => Command::EndPlanGrace { name },

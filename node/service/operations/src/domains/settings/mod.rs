@@ -327,7 +327,7 @@ pub static SETTINGS: &[Setting] = &[
                 (_, Some(true)) => Some("defer"),
                 _ => Some("relay"),
             },
-            // A change of `defer` alone ends `pass`, and versions that do not know `pass` understand it.
+            // A change of `defer` alone ends `pass`.
             change: |word| PolicyChange {
                 defer: Some(word == "defer"),
                 pass: (word == "pass").then_some(true),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead, Policy, Probation, Seq, State, level};
+use holdfast_ledger::{KvError, KvRead, Policy, Probation, Seq, State};
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_transport::primary::real_mail::RealMail;
@@ -75,11 +75,6 @@ pub fn expiring(
     let mut unnotified = BTreeSet::new();
     let mut age = Duration::ZERO;
     let real_mail = LazyCell::new(|| RealMail::read(view, domain, now));
-    let counts_refused = LazyCell::new(|| {
-        let is_old_alarm =
-            query::level(view)? < level::ANSWER_LOG && query::has_level_9_alarm(view, domain)?;
-        Ok(policy.probation == Probation::Endless || is_old_alarm)
-    });
     for (state, queue) in QUEUES {
         let rows = query::in_order(None, |after, limit| queue(view, domain, after, limit));
         for row in rows.take(SCANNED_MAX) {
@@ -94,7 +89,7 @@ pub fn expiring(
             }
             let end = row.expires_at(&policy, envelope.received_at);
             let is_routine = if state == State::Refused || row.is_refused {
-                !counts_refused.clone()?
+                policy.probation != Probation::Endless
             } else {
                 real_mail
                     .as_ref()
@@ -152,6 +147,7 @@ const QUEUES: [(State, Queue); 2] = [
 #[cfg(test)]
 mod tests {
     use holdfast_fixtures::ledger::{Counting, TestState, domain};
+    use holdfast_ledger::level;
 
     use super::*;
 

@@ -22,7 +22,7 @@ use holdfast_ledger::customers::allowance::{self, Allowance};
 use holdfast_ledger::customers::notice::shown_address;
 use holdfast_ledger::customers::server_change;
 use holdfast_ledger::query::{self, Hosts, Reach};
-use holdfast_ledger::{Command, KvError, KvRead, Member, Order, Pause, Policy, ZoneRecord, level};
+use holdfast_ledger::{Command, KvError, KvRead, Member, Order, Pause, Policy, ZoneRecord};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp, mutant};
@@ -203,7 +203,7 @@ impl<'a> States<'a> {
             ..
         }) = &reach
         {
-            let why = holdfast_mail::released::down_reason(why).cause;
+            let why = holdfast_mail::own_sentences::down_reason(why).cause;
             state.add(Some(*since), Kind::Down { how: *how, why });
         }
         let cannot_verify = down_since.is_some() || policy.signed_in_only;
@@ -237,12 +237,6 @@ impl<'a> States<'a> {
             Ok(Some(Problem { since, kind }))
         };
         let Some(record) = record else {
-            if query::level(self.view)? < level::EVENTS {
-                return unchecked(
-                    None,
-                    "zones are checked once the upgrade of this service is finalized",
-                );
-            }
             return unchecked(None, "they were not checked yet");
         };
         let why = record

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::customers::inbox::{AddressConsent, Reading};
 use holdfast_ledger::issuer::UNUSED_AFTER;
-use holdfast_ledger::{KvError, Policy, level, query};
+use holdfast_ledger::{KvError, Policy, query};
 use holdfast_mail::Domain;
 
 use super::{DomainState, Kind, States};
@@ -16,10 +16,7 @@ impl States<'_> {
         state: &mut DomainState,
     ) -> Result<(), KvError> {
         let view = self.view;
-        if policy.reading != Reading::On
-            || policy.cancelled.is_some()
-            || query::level(view)? < level::LASTING_PREPARATION
-        {
+        if policy.reading != Reading::On || policy.cancelled.is_some() {
             return Ok(());
         }
         let people = self.service.private_addresses.counts(view, domain)?.waiting;

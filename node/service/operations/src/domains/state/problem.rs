@@ -7,8 +7,8 @@ use holdfast_ledger::query::Shortened;
 use holdfast_ledger::{CANCELLATION_TIME, Grace};
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
+use holdfast_mail::own_sentences::{finding_for_customers, for_operators, without_error_numbers};
 use holdfast_mail::readable::{count, exact_bytes, grouped, span};
-use holdfast_mail::released::{finding_for_customers, for_operators, without_error_numbers};
 use holdfast_mail::{Domain, Sentence, Timestamp, Unreached};
 
 use super::Obstacle;

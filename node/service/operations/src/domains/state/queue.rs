@@ -139,10 +139,7 @@ impl States<'_> {
         keep_commands: &mut Vec<Command>,
     ) -> Result<Option<Timestamp>, KvError> {
         keep_commands.extend(share.and_then(|it| it.keep_command.clone()));
-        if !(policy.probation == Probation::Endless
-            || query::has_level_9_alarm(self.view, domain)?
-            || mutant("each-refusal-is-an-alarm"))
-        {
+        if !(policy.probation == Probation::Endless || mutant("each-refusal-is-an-alarm")) {
             return Ok(share.map(|it| it.backlog_ended_at.unwrap_or(it.since)));
         }
         let refused = query::refused(self.view, domain, 1)?.pop();

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use holdfast_fixtures::ledger::{Counting, TestState, domain};
 use holdfast_ledger::{
     AttemptResult, AttemptStatus, ClientInfo, Command, Disposal, PolicyChange, Primary, Reply,
-    Route,
+    Route, level,
 };
 use holdfast_mail::answer::names_unknown_mailbox;
 use holdfast_mail::{
@@ -156,21 +156,6 @@ fn no_domain_is_green_while_the_cluster_or_its_nodes_take_no_mail() {
             expected
         );
     }
-}
-
-#[test]
-fn before_the_upgrade_is_finalized_no_zone_is_known() {
-    let mut ledger = TestState::at_level(level::EVENTS - 1);
-    ledger.add(NAME);
-    let state = state_of(&ledger, NAME);
-    assert!(
-        state.problems[0]
-            .kind
-            .what(ledger.now)
-            .to_string()
-            .contains("finalized"),
-        "{state:?}"
-    );
 }
 
 #[test]

@@ -9,8 +9,8 @@ use axum::body::{Body, Bytes};
 use axum::http::{Request, Response, StatusCode, Uri, header};
 use futures::future::join_all;
 use holdfast_context::Cluster;
+use holdfast_ledger::query;
 use holdfast_ledger::query::Acme;
-use holdfast_ledger::{level, query};
 use holdfast_net::connect;
 use holdfast_net::dns::ascii;
 use holdfast_net::tls::{self, Trust};
@@ -109,10 +109,8 @@ pub(super) async fn portals(
     let has_files = nodes
         .iter()
         .any(|it| it.setup.as_ref().is_ok_and(|it| it.has_certificate_files));
-    let is_old = query::level(&cluster.view()).is_ok_and(|it| it < level::PORTAL_NAMES);
     let fix = match acme {
         _ if has_files => "put a public certificate that also has this name into smtp.tls_cert",
-        Some(_) if is_old => "holdfast cluster finalize-upgrade",
         Some(acme) if acme.left_out.is_some() => {
             "see why the name was left out: holdfast cluster acme show"
         }

@@ -122,9 +122,7 @@ async fn check_port(cluster: &Cluster, node: NodeId, witness: &str) -> InboundRe
         witness: witness.to_owned(),
     };
     let result = cluster.ask_unless_silent::<CheckInbound>(node, asked).await;
-    result.unwrap_or_else(|_| {
-        verdict::untested("the node does not answer, or its version is too old")
-    })
+    result.unwrap_or_else(|_| verdict::untested("the node does not answer"))
 }
 
 /// Asks the other nodes to try this node's port, and records the result.

@@ -57,11 +57,6 @@ pub(super) fn judge(others: &[NodeTrials]) -> InboundResult {
             trial.address, trial.why
         ))
     } else if let Some((name, why)) = absent {
-        let why = if why.is_empty() {
-            "its version is too old"
-        } else {
-            why
-        };
         untested(format!("{name} has not tried: {why}"))
     } else if let Some((name, trial)) = undecided {
         untested(format!(

@@ -9,8 +9,8 @@ use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::issuer::Issuer;
-use holdfast_ledger::{Refusal, level, query};
-use holdfast_mail::released::without_error_numbers;
+use holdfast_ledger::{Refusal, query};
+use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::accounts::issuer::{self, Chooser};
 
@@ -156,9 +156,6 @@ fn named_issuer(portal: &Portal, domain: &Domain, id: &str) -> Result<Issuer, Pr
 
 fn obstacle(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Option<Refusal>, Problem> {
     let view = portal.cluster.view();
-    if query::level(&view)? < level::SINGLE_SIGN_ON {
-        return Ok(Some(Refusal::NotFinalized));
-    }
     Ok(query::issuer_obstacle(
         &view,
         domain,
@@ -172,7 +169,6 @@ fn advice(obstacle: Refusal) -> &'static str {
         Refusal::ReadingForbidden => {
             "Single sign-on needs inboxes, and your plan has none. Ask your provider."
         }
-        Refusal::NotFinalized => "Your provider has to finish an upgrade first.",
         Refusal::LacksRight => {
             "Only an account that has a password, may read all mail and is not an invited colleague can change this."
         }
