@@ -64,8 +64,8 @@ pub(super) struct DomainStatus {
     grace: Option<Grace>,
     lost_recipients: Option<Loss>,
     /// Messages that were bounced: this month, or since the cluster counts them.
-    given_back: Option<u64>,
-    given_back_since: Option<Time>,
+    given_back: u64,
+    given_back_since: Time,
     bytes: u64,
     quota_bytes: Option<u64>,
     quota_messages: Option<u64>,
@@ -74,10 +74,6 @@ pub(super) struct DomainStatus {
     oldest_at: Option<Time>,
     next_try_at: Option<Time>,
     last_reply: String,
-    /// The older name of `queued`.
-    held: u64,
-    /// The older name of `on_hold`.
-    kept_back: u64,
 }
 
 /// The customer's own server.
@@ -232,8 +228,8 @@ fn status_of(portal: &Portal, record: &DomainRecord) -> Result<DomainStatus, Fai
         keep_delivered_seconds: status.policy.keep_delivered.as_secs(),
         grace,
         lost_recipients: status.loss.map(Loss::from),
-        given_back: status.bounced.map(|it| it.messages),
-        given_back_since: time(status.bounced.map(|it| it.since)),
+        given_back: status.bounced.messages,
+        given_back_since: status.bounced.since.into(),
         bytes: status.charged.bytes,
         quota_bytes: status.policy.quota_bytes,
         quota_messages: status.policy.quota_messages,
@@ -242,8 +238,6 @@ fn status_of(portal: &Portal, record: &DomainRecord) -> Result<DomainStatus, Fai
         oldest_at: time(status.state.oldest),
         next_try_at: time(status.next_try_at),
         last_reply: status.last_reply.clone(),
-        held: tally.queued,
-        kept_back: tally.on_hold,
     })
 }
 

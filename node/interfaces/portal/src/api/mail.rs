@@ -77,8 +77,6 @@ struct Message {
     id: String,
     /// `queued`, `refused`, `on_hold`, `deleted`, `delivered`, `bounced`, `dropped` or `discarded`.
     status: &'static str,
-    /// The same in the words of the first release.
-    state: &'static str,
     /// The envelope's sender.
     from: String,
     to: Vec<String>,
@@ -167,7 +165,6 @@ pub(super) async fn list(
     let message = |row: &MailRow| Message {
         id: row.id.to_string(),
         status: row.state.word(),
-        state: row.state.as_str(),
         from: row.sender.clone(),
         to: row.addresses().map(str::to_owned).collect(),
         author_name: row.summary().from_name.clone(),
@@ -245,7 +242,7 @@ fn fate(to: &Ended) -> RecipientFate {
     }
 }
 
-/// What became of a recipient's mail, and when, in the released words.
+/// What became of a recipient's mail, and when.
 fn fate_text(to: &Ended) -> String {
     let at = to.at.minute();
     let failed = |cause: &Cause| match cause {

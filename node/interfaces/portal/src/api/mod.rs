@@ -2,7 +2,7 @@
 //! in `provider/`. `description.rs` makes the OpenAPI document, in which the doc comments of all `JsonSchema` types
 //! appear. Errors are in `failure.rs`.
 //!
-//! Released fields and values stay. A better name is added as a second field.
+//! A field that the manual shows keeps its name and its values. No field repeats another one in other words.
 //!
 //! An unknown field or parameter is refused, never ignored: the request would do more than the program wants. So every
 //! type that is read from a request has `deny_unknown_fields`.

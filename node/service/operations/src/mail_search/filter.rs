@@ -40,7 +40,8 @@ pub fn all_states() -> impl Iterator<Item = State> {
 
 /// An unknown word is an error: with a default, a person could delete mail from the wrong list.
 pub fn parse_state(word: &str) -> Result<State, String> {
-    State::named(word).ok_or_else(|| {
+    let named = all_states().find(|state| state.word().eq_ignore_ascii_case(word));
+    named.ok_or_else(|| {
         let words = Vec::from_iter(all_states().map(State::word)).join(", ");
         format!("`state` must be one of {words}, not {word:?}")
     })

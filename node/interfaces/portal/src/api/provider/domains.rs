@@ -100,7 +100,7 @@ impl From<Summary> for Domain {
             primary: domain.primary,
             plan: text(domain.plan),
             extra_steps: domain.extra_steps,
-            settings: Settings::in_effect(&domain.policy, &domain.own),
+            settings: Settings::from_policy(&domain.policy),
             own_settings: Settings::from_policy(&domain.own),
             warnings: Vec::from_iter(Limit::Quota.warning(domain.policy.quota_bytes)),
             source: domain.source.map(Source::from),

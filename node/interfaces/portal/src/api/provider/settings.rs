@@ -22,15 +22,6 @@ impl Settings {
         Self(named.collect())
     }
 
-    /// The settings that apply. Clients of 0.3.0 fail on a newer one, so that appears only where it is set.
-    pub(super) fn in_effect(policy: &PolicyChange, own: &PolicyChange) -> Self {
-        Self::from_policy(&PolicyChange {
-            defer_unlisted: own.defer_unlisted,
-            ask_primary: own.ask_primary,
-            ..*policy
-        })
-    }
-
     pub(super) fn change(&self) -> Result<PolicyChange, Problem> {
         let parse = |(name, value): (&String, &String)| {
             // Files for `domain apply` spell the names with underscores.
@@ -64,31 +55,5 @@ impl JsonSchema for Settings {
             "properties": properties.collect::<BTreeMap<_, _>>(),
             "additionalProperties": {"type": "string"},
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The OpenAPI document of 0.3.0 allows only these keys, also in answers.
-    const OF_0_3_0: &str = "atrn connections delay-notice delimiter deliver filter first-mx keep-delivered \
-        keep-finished keep-no keep-readable keep-yes lifetime notify-after ping probation probe quota quota-messages \
-        recipients send-recipients sender-check server-change when-full while-up";
-
-    #[test]
-    fn a_setting_that_is_newer_than_0_3_0_appears_only_where_it_is_set() {
-        let of_domain = Settings::in_effect(
-            &holdfast_ledger::Policy::default().complete(),
-            &PolicyChange::default(),
-        );
-        let of_plan = Settings::from_policy(&holdfast_ledger::settings_of_every_plan());
-        for key in of_domain.0.keys().chain(of_plan.0.keys()) {
-            let is_known = OF_0_3_0.split(' ').any(|known| known == key);
-            assert!(
-                is_known,
-                "clients of 0.3.0 fail on `{key}`; leave it out unless it is set"
-            );
-        }
     }
 }
