@@ -122,8 +122,7 @@ pub(super) async fn add_token(
             ))
         })?;
     let valid_for = (request.valid_ms > 0).then(|| Duration::from_millis(request.valid_ms));
-    let level = call.cluster()?.level();
-    let made = NewToken::draw(&request.label, scopes, valid_for, now(), level)?;
+    let made = NewToken::draw(&request.label, scopes, valid_for, now())?;
     let id = made.token.name();
     call.propose(Command::OfAccount {
         name: account_name(&request.account),

@@ -50,7 +50,7 @@ pub(super) async fn set(
 }
 
 /// All plans, or the one of that name.
-pub(super) fn list(call: &Call, name: &str) -> Result<wire::PlanList, Error> {
+pub(super) fn in_pages(call: &Call, name: &str) -> Result<ResultStream<wire::PlanList>, Error> {
     let view = call.cluster()?.view();
     let plans = if name.is_empty() {
         query::plans(&view)?
@@ -58,14 +58,8 @@ pub(super) fn list(call: &Call, name: &str) -> Result<wire::PlanList, Error> {
         let plan = query::plan(&view, name)?;
         vec![plan.ok_or(Refusal::UnknownPlan)?]
     };
-    Ok(wire::PlanList {
-        plans: plans.into_iter().map(to_wire).collect(),
-    })
-}
-
-pub(super) fn in_pages(call: &Call, name: &str) -> Result<ResultStream<wire::PlanList>, Error> {
-    let page = |plans| wire::PlanList { plans };
-    Ok(pages::from_rows(list(call, name)?.plans, page))
+    let rows = plans.into_iter().map(to_wire).collect();
+    Ok(pages::from_rows(rows, |plans| wire::PlanList { plans }))
 }
 
 fn to_wire(plan: Plan) -> wire::Plan {

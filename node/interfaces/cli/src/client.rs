@@ -12,7 +12,7 @@ use holdfast_net::grpc;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::operator_identity::OperatorIdentity;
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 use crate::cli::Global;
 use crate::failure::{Exit, Failure};
@@ -137,7 +137,7 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
     )))
 }
 
-/// The largest reply. Pages are much shorter, but older nodes send whole lists.
+/// The largest reply. Pages are much shorter, but not every list comes in pages.
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 
 fn client_on(channel: Channel) -> Client {
@@ -212,40 +212,21 @@ pub(crate) async fn next<T>(failed: &str, stream: &mut Streaming<T>) -> Result<O
 }
 
 /// A list that arrives in pages.
-pub(crate) enum Pages<T> {
-    Streamed(Box<Streaming<T>>),
-    /// From an older node, which sends no pages.
-    Whole(Option<T>),
-}
+pub(crate) struct Pages<T>(Streaming<T>);
 
-/// Makes the call `asked`, which streams a list. If the node is too old to know that call, makes the call `whole`.
+/// Makes a call that streams a list.
 pub(crate) async fn pages<T>(
     failed: &str,
     asked: impl Future<Output = Result<Response<Streaming<T>>, Status>>,
-    whole: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<Pages<T>, Failure> {
-    let asked = async {
-        match asked.await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                let list = whole.await?.into_inner();
-                Ok(Response::new(Pages::Whole(Some(list))))
-            }
-            asked => Ok(asked?.map(|pages| Pages::Streamed(Box::new(pages)))),
-        }
-    };
-    answer(failed, asked).await
+    answer(failed, asked).await.map(Pages)
 }
 
 impl<T> Pages<T> {
     /// None after the last page.
     pub(crate) async fn next(&mut self, failed: &str) -> Result<Option<T>, Failure> {
-        match self {
-            Self::Whole(list) => Ok(list.take()),
-            Self::Streamed(pages) => {
-                let page = async { pages.message().await.map(Response::new) };
-                answer(failed, page).await
-            }
-        }
+        let page = async { self.0.message().await.map(Response::new) };
+        answer(failed, page).await
     }
 }
 

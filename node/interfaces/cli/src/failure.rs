@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::{fmt, io};
 
 use holdfast_admin_proto::ErrorDetail;
-use holdfast_mail::{Advised, released};
+use holdfast_mail::{Advised, own_sentences};
 use tonic::{Code, Status};
 
 use crate::output::non_empty;
@@ -138,7 +138,7 @@ impl Failure {
             Code::InvalidArgument => Exit::Usage,
             _ => Exit::Failed,
         };
-        let detail = ErrorDetail::from_status(status).unwrap_or_else(|| released_detail(status));
+        let detail = ErrorDetail::from_status(status).unwrap_or_else(|| detail_in_text(status));
         let mut failure = if detail.stands_alone {
             Self::new(status.message(), "")
         } else if status.code() == Code::Unimplemented && detail.fix.is_none() {
@@ -174,19 +174,13 @@ impl Failure {
     }
 }
 
-/// Derives the details from the text of a gRPC status. Nodes of release 0.3.0 send only the text.
-fn released_detail(status: &Status) -> ErrorDetail {
-    let Advised { why, fix } = released::advised(status.message());
-    let stands_alone = status.code() == Code::NotFound && released::admin::stands_alone(&why);
-    let missing = released::admin::missing(&why).filter(|_| stands_alone);
+/// The reason and the fix of a status without details: one that is too long for them, or that no operation has made.
+fn detail_in_text(status: &Status) -> ErrorDetail {
+    let Advised { why, fix } = own_sentences::advised(status.message());
     ErrorDetail {
-        exists: released::admin::exists(status.code() == Code::AlreadyExists, &why),
-        not_fetched: released::admin::is_not_fetched(&why),
-        starting: released::admin::is_starting(&why),
-        stands_alone,
-        missing: missing.unwrap_or_default().to_owned(),
         why,
         fix,
+        ..ErrorDetail::default()
     }
 }
 
@@ -236,7 +230,13 @@ mod tests {
     fn what_is_not_there_is_named_in_one_line() {
         let reported = |what: &str, name: &str| {
             let text = format!("No such {what}. See: holdfast {what} list");
-            let status = Status::not_found(text);
+            let mut status = Status::not_found(text);
+            let detail = ErrorDetail {
+                stands_alone: true,
+                missing: what.to_owned(),
+                ..ErrorDetail::default()
+            };
+            detail.attach_to(&mut status);
             let failure = Failure::from_status("it was not shown", &status);
             assert_eq!(failure.exit, Exit::NotFound);
             failure
@@ -257,18 +257,6 @@ mod tests {
             reported("plan", "nope.example"),
             "error: No such plan. See: holdfast plan list"
         );
-    }
-
-    #[test]
-    fn the_errors_of_release_0_3_0_are_understood() {
-        let detail = |code, text: &str| Failure::from_status("x", &Status::new(code, text)).detail;
-        assert!(detail(Code::AlreadyExists, "the plan exists").exists);
-        assert!(!detail(Code::AlreadyExists, "…, and the order is not proven").exists);
-        let target = "notices go to this address already; nothing was changed";
-        assert!(detail(Code::FailedPrecondition, target).exists);
-        assert!(detail(Code::FailedPrecondition, "404; the old list stays").not_fetched);
-        let waits = "this node waits before it opens its data: …";
-        assert!(detail(Code::Unavailable, waits).starting);
     }
 
     #[test]

@@ -349,11 +349,6 @@ pub(super) async fn erase(
     })
 }
 
-pub(super) fn list(call: &Call) -> Result<wire::DomainList, Error> {
-    let domains = pages::whole(reader(call.cluster()?, Listing::default(), to_wire))?;
-    Ok(wire::DomainList { domains })
-}
-
 /// With a filter, the list includes domains that are ordered but not yet proven.
 pub(super) fn in_pages(
     call: &Call,

@@ -3,11 +3,11 @@
 use holdfast_admin_proto as wire;
 use holdfast_cluster::{NodeReport, now};
 use holdfast_context::Cluster;
-use holdfast_ledger::{Content, Ended, Fate, KvError, KvRead, Policy, Silence, level, query};
+use holdfast_ledger::{Content, Ended, Fate, KvError, KvRead, Policy, Silence, query};
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::Error;
 use holdfast_operations::mail_search::{MailRow, Rights, Search, Stage, State, Walk};
 use holdfast_operations::whereabouts::{FailedTries, why_queued};
-use holdfast_operations::{Error, mail_action};
 use holdfast_reports::ResultStream;
 use holdfast_system::spawn;
 use tokio::sync::mpsc;
@@ -29,9 +29,6 @@ pub(crate) async fn list(
         limit => usize::try_from(limit).unwrap_or(usize::MAX),
     };
     let filter = mail::filter(request)?;
-    if filter.has_finished_states() && cluster.level() < level::FATES {
-        return Err(mail_action::needs_upgrade());
-    }
     let walk = Walk::new(Search::new(Rights::operator(), filter), only);
     let with_progress = request.with_progress;
     let (out, mails) = mpsc::channel(64);
@@ -129,7 +126,7 @@ fn row_to_wire(row: &MailRow, queue: &Queue) -> wire::Mail {
         bytes: row.bytes,
         received_at_ms: row.received_at.0,
         now_ms: now().0,
-        state: row.state.as_str().into(),
+        state: mail::state_to_wire(row.state),
         expires_at_ms: row.expires_at(&queue.policy).map_or(0, |at| at.0),
         unnotified: row.unnotified().map(unnotified).collect(),
         fates: row.fates().map(fate).collect(),

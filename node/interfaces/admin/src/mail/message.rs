@@ -195,7 +195,7 @@ fn recipient_to_wire(
         return Ok(shown);
     };
     let domain = &mail.domain;
-    shown.state = mail.state.as_str().into();
+    shown.state = mail::state_to_wire(mail.state);
     shown.attempts = row.attempts;
     shown.last_reply = row.last_reply.clone();
     shown.damaged = Some(mail.state == State::OnHold && query::is_damaged(&view, envelope.id)?);

@@ -32,10 +32,7 @@ pub(super) async fn dispose(
             request.how
         ))
     })?;
-    let which = request.which.unwrap_or_else(|| wire::MailListRequest {
-        domain: request.domain,
-        ..wire::MailListRequest::default()
-    });
+    let which = request.which.unwrap_or_default();
     let states = match (request.held, how) {
         (false, _) => filter(&which)?.states,
         (true, Disposal::Discard) => State::OPEN.to_vec(),
@@ -72,7 +69,6 @@ pub(super) async fn dispose(
         bytes: done.bytes,
         now_ms,
         without_content: done.without_content,
-        needs_upgrade: done.needs_upgrade,
         forged: done.forged,
         shared: done.shared,
         shared_ids: done.shared_ids.iter().map(MessageId::to_string).collect(),
@@ -140,8 +136,27 @@ fn required_filter(which: &wire::MailListRequest) -> Result<MailFilter, Error> {
     filter(which)
 }
 
+/// The command line of 0.6.0 asks for two states by other words.
+fn state_from_wire(word: &str) -> Result<State, Error> {
+    match word {
+        "held" => Ok(State::Queued),
+        "aside" => Ok(State::OnHold),
+        word => parse_state(word).map_err(Error::wrong),
+    }
+}
+
+/// The command line of 0.6.0 knows two states of a reply only by these words.
+fn state_to_wire(state: State) -> String {
+    let word = match state {
+        State::Queued => "held",
+        State::OnHold => "kept back",
+        state => state.word(),
+    };
+    word.to_owned()
+}
+
 pub(super) fn filter(request: &wire::MailListRequest) -> Result<MailFilter, Error> {
-    let state = |word: &String| parse_state(word).map_err(Error::wrong);
+    let state = |word: &String| state_from_wire(word);
     let ago = |ms: u64| (ms > 0).then(|| Timestamp(now().0.saturating_sub(ms)));
     let seen = (request.received_before_ms > 0).then_some(Timestamp(request.received_before_ms));
     let older = ago(request.older_than_ms);
@@ -192,7 +207,7 @@ async fn has_notification(cluster: &Cluster, domain: &Domain) -> Result<bool, Er
     Ok(false)
 }
 
-/// Starts delivery for a domain, or for the domains of the selected mail.
+/// Starts delivery for the domains of the selected mail.
 pub(super) async fn deliver(
     call: &Call,
     request: wire::DeliverRequest,
@@ -200,9 +215,7 @@ pub(super) async fn deliver(
     is_no_rehearsal(&call.cluster()?)?;
     let cluster = call.cluster()?;
     let mut domains = BTreeSet::new();
-    if !request.domain.is_empty() {
-        domains.insert(names::parse(&cluster, &request.domain)?);
-    } else if !request.ids.is_empty() {
+    if !request.ids.is_empty() {
         for id in known_ids(&cluster, &request.ids, false)? {
             let queued = Search::new(Rights::operator(), MailFilter::in_states([State::Queued]));
             let rows = queued.message_rows(&cluster.view(), id)?;

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, level, query};
+use holdfast_ledger::{Command, query};
 use holdfast_operations::{Error, is_no_rehearsal};
 use holdfast_reports::ResultStream;
 use holdfast_system::spawn;
@@ -31,11 +31,6 @@ pub(crate) async fn nodes_back(call: &Call) -> Result<wire::NodesBackReply, Erro
     let cluster = call.cluster()?;
     let restored = query::restored(&cluster.view())?;
     let was_waiting = restored.is_some_and(|it| it.awaits_nodes(cluster.time()));
-    if was_waiting && cluster.level() < level::RECOVERY_ENDS {
-        let why = "the backup is from an older version, and the upgrade is not finalized";
-        let fix = "holdfast cluster finalize-upgrade; or wait until a day after the restore";
-        return Err(Error::conflict(why).operator_fix(fix));
-    }
     if was_waiting {
         call.propose(Command::EndRecovery).await?;
     }

@@ -22,7 +22,7 @@ pub(crate) async fn finalize(
         .map(|member| {
             let found = reports.iter().find(|report| report.member.id == member.id);
             let level = match found.map(|report| &report.status) {
-                Some(Ok(status)) => Ok(status.level.max(1)),
+                Some(Ok(status)) => Ok(status.level),
                 Some(Err(why)) => Err(why.clone()),
                 None => Err("it has joined and is not in the log yet".to_owned()),
             };
@@ -80,15 +80,15 @@ mod tests {
                 .map(|(level, n)| (format!("n{n}"), level))
                 .collect()
         };
-        assert_eq!(common_level(&of(&[Ok(3), Ok(3), Ok(3)]), 2), Ok(3));
-        assert_eq!(common_level(&of(&[Ok(2), Ok(2)]), 2), Ok(2));
-        let why = common_level(&of(&[Ok(3), Ok(2), Err("no route")]), 2)
+        assert_eq!(common_level(&of(&[Ok(11), Ok(11), Ok(11)]), 10), Ok(11));
+        assert_eq!(common_level(&of(&[Ok(10), Ok(10)]), 10), Ok(10));
+        let why = common_level(&of(&[Ok(11), Ok(10), Err("no route")]), 10)
             .unwrap_err()
             .text();
         assert!(
-            why.contains("n2 supports only level 2, n3 does not answer (no route)"),
+            why.contains("n2 supports only level 10, n3 does not answer (no route)"),
             "{why}"
         );
-        assert!(why.contains("stays at level 2"), "{why}");
+        assert!(why.contains("stays at level 10"), "{why}");
     }
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use holdfast_admin_proto::{Audited, Empty};
 use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::released::admin::is_by;
+use holdfast_mail::own_sentences::is_by;
 use serde_json::json;
 
 use crate::cli::Global;

@@ -222,6 +222,8 @@ fn in_groups(command: Command, groups: &[(&str, &str)]) -> Command {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     /// Global options are not included.
@@ -234,6 +236,63 @@ mod tests {
             .into_iter()
             .chain(below)
             .collect()
+    }
+
+    /// Every name that the command line accepts and its help does not show, with the reason for it.
+    const HIDDEN: [(&str, &str); 10] = [
+        ("holdfast generate", "only packages run it"),
+        (
+            "holdfast serve --die-with-parent",
+            "the sandbox starts its nodes with it",
+        ),
+        ("holdfast dev --level", "tests of an upgrade need it"),
+        (
+            "holdfast events --since",
+            "its error names the right command",
+        ),
+        (
+            "holdfast mail list NAME",
+            "its error names the missing option",
+        ),
+        ("holdfast account delete", "a usual word for `remove`"),
+        ("holdfast domain delete", "a usual word for `remove`"),
+        ("holdfast mail flush", "Postfix's word for `deliver`"),
+        ("holdfast brand --color", "the American spelling"),
+        ("the value reject", "a usual word for `refuse`"),
+    ];
+
+    fn add_hidden_names(command: &Command, path: &str, names: &mut BTreeSet<String>) {
+        for option in command.get_arguments() {
+            if option.is_hide_set() {
+                names.insert(match option.get_long() {
+                    Some(long) => format!("{path} --{long}"),
+                    None => format!("{path} NAME"),
+                });
+            }
+            let aliases = option.get_aliases().into_iter().flatten();
+            names.extend(aliases.map(|alias| format!("{path} --{alias}")));
+            for value in option.get_possible_values() {
+                let aliases = value.get_name_and_aliases().skip(1);
+                names.extend(aliases.map(|alias| format!("the value {alias}")));
+            }
+        }
+        for inner in command.get_subcommands() {
+            let inner_path = format!("{path} {}", inner.get_name());
+            names.extend(inner.get_aliases().map(|alias| format!("{path} {alias}")));
+            add_hidden_names(inner, &inner_path, names);
+            if inner.is_hide_set() {
+                names.insert(inner_path);
+            }
+        }
+    }
+
+    /// A name that is replaced goes, and the changelog names its replacement.
+    #[test]
+    fn every_hidden_name_has_a_reason() {
+        let mut names = BTreeSet::new();
+        add_hidden_names(&Cli::command(), "holdfast", &mut names);
+        let allowed = HIDDEN.map(|(name, _reason)| name.to_owned());
+        assert_eq!(names, BTreeSet::from(allowed));
     }
 
     #[test]

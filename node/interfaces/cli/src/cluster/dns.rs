@@ -51,7 +51,7 @@ pub(super) async fn print_records(client: &mut Client, output: Output) -> Result
 pub(super) async fn report_dependents(client: &mut Client) {
     let request = ClusterDnsRequest { without_dns: true };
     let failed = "the domains are not known";
-    // Errors are ignored: an older node does not know this call, and a node without a cluster has no domains.
+    // Errors are ignored, because a node without a cluster has no domains.
     if let Ok(dns) = client::answer(failed, client.cluster_dns(request)).await {
         print_dependents(&dns);
     }

@@ -15,7 +15,6 @@ use holdfast_admin_proto::{
     Empty, FinalizeRequest, InitReply, InitRequest, InviteRequest, JoinRequest, LeaveRequest,
     Progress, RotateCaRequest, StatusReply, TransferRequest,
 };
-use holdfast_mail::released;
 use serde_json::json;
 
 use crate::cli::{Global, values};
@@ -316,8 +315,7 @@ fn leave_question(status: &StatusReply, node: &str, trial: &Progress) -> String 
             )
         },
     );
-    let of_older_node = || released::admin::consequence(&trial.step);
-    let without = output::plain(trial.consequence.as_deref().unwrap_or_else(of_older_node));
+    let without = output::plain(trial.consequence());
     format!(
         "{named} leaves the cluster permanently. To join again, it needs an empty data directory and a new token. \
          {without}."

@@ -258,15 +258,9 @@ pub(crate) fn report(
         )?;
     }
     output.line("Keep the other nodes of the old cluster from starting: they would deliver the same mail again.")?;
-    let finalize = if restored.needs_upgrade {
-        "holdfast cluster finalize-upgrade, then "
-    } else {
-        ""
-    };
-    output.line(format!(
-        "For a day, no customer is told to change the zone. If the nodes are back sooner: {finalize}holdfast cluster \
-         nodes-back"
-    ))
+    output.line(
+        "For a day, no customer is told to change the zone. If the nodes are back sooner: holdfast cluster nodes-back",
+    )
 }
 
 fn show_notifications(merged: &Merged, output: Output) -> Result<(), Failure> {

@@ -16,7 +16,6 @@ use holdfast_reports::hex;
 use rustix::fs::{FileType, Mode};
 use rustix::io::Errno;
 use serde_json::{Value, json};
-use tonic::{Code, Response};
 
 use super::backup_file::BackupFile;
 use super::recover::report;
@@ -163,13 +162,7 @@ fn not_written(file: &Path, error: &io::Error) -> Failure {
 
 /// Tells the cluster that it has a backup. The backup is good even if that fails.
 async fn confirm(client: &mut Client) {
-    let asked = async {
-        match client.snapshot_saved(Empty {}).await {
-            // An older node keeps no record of backups.
-            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Empty {})),
-            answer => answer,
-        }
-    };
+    let asked = client.snapshot_saved(Empty {});
     let failed = "the backup is complete, but `holdfast doctor --cluster` may not know of it";
     if let Err(failure) = client::answer(failed, asked).await {
         eprintln!("warning: {failed}: {}", failure.why());

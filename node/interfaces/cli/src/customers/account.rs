@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use holdfast_admin_proto::{
-    Account as Shown, AccountList, AccountName, AccountSetRequest, Empty, OperatorAddRequest,
+    Account as Shown, AccountList, AccountName, AccountSetRequest, OperatorAddRequest,
     TokenAddRequest, TokenRemoveRequest,
 };
 use holdfast_operations::domains::settings::parse_size;
@@ -351,20 +351,14 @@ async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
     list.end("No account yet. Add one: holdfast account add NAME --domain DOMAIN")
 }
 
-/// All accounts, or only the one with this name. An older node sends all in any case.
+/// All accounts, or only the one with this name.
 async fn accounts(
     client: &mut Client,
     name: &str,
     failed: &str,
 ) -> Result<Pages<AccountList>, Failure> {
     let name = name.to_owned();
-    let mut older = client.clone();
-    client::pages(
-        failed,
-        client.account_pages(AccountName { name }),
-        older.accounts(Empty {}),
-    )
-    .await
+    client::pages(failed, client.account_pages(AccountName { name })).await
 }
 
 fn row(account: &Shown, now: Now) -> [String; 6] {
@@ -433,10 +427,8 @@ async fn token(client: &mut Client, command: Token, output: Output) -> Result<()
         Token::List { account } => {
             let failed = "the tokens could not be read";
             let mut pages = accounts(client, &account, failed).await?;
-            let mut found = None;
-            while let Some(page) = pages.next(failed).await? {
-                found = found.or(page.accounts.into_iter().find(|one| one.name == account));
-            }
+            let page = pages.next(failed).await?;
+            let found = page.and_then(|page| page.accounts.into_iter().next());
             let mut list = output.list("token/v1", &["ID", "LABEL", "SCOPES", "EXPIRES"], &[]);
             let Some(found) = found else {
                 let text = format!("No account {account:?}. See: holdfast account list");

@@ -9,7 +9,6 @@ use holdfast_operations::domains::state::quota::Limit;
 use holdfast_proto::ledger::Policy;
 use holdfast_proto::with_plan_settings;
 use serde_json::{Value, json};
-use tonic::{Code, Response};
 
 use super::money::{self, Money};
 use crate::cli::Global;
@@ -207,24 +206,11 @@ async fn set(
         must_be_new: false,
         expire_now,
     };
-    let asked = async {
-        let reply = if dry_run {
-            client.plan_preview(request).await
-        } else {
-            client.plan_set(request).await
-        };
-        match reply {
-            Err(status) if dry_run && status.code() == Code::Unimplemented => {
-                Ok(Response::new(None))
-            }
-            reply => Ok(reply?.map(Some)),
-        }
-    };
     let failed = format!("the plan {name} was not changed");
-    let Some(reply) = client::answer(&failed, asked).await? else {
-        let why = "the node runs an older version, which has no dry run for plans";
-        let fix = "upgrade the node, or ask another one with --node";
-        return Err(Failure::new(failed, why).exit(Exit::Refused).fix(fix));
+    let reply = if dry_run {
+        client::answer(&failed, client.plan_preview(request)).await?
+    } else {
+        client::answer(&failed, client.plan_set(request)).await?
     };
     if output.is_json() {
         let changed = named
@@ -313,13 +299,7 @@ fn sizes(plan: &Shown) -> String {
 async fn plans(client: &mut Client, name: &str) -> Result<Vec<Shown>, Failure> {
     let failed = "the plans are not known";
     let name = name.to_owned();
-    let mut older = client.clone();
-    let mut pages = client::pages(
-        failed,
-        client.plan_pages(PlanName { name: name.clone() }),
-        older.plans(PlanName { name }),
-    )
-    .await?;
+    let mut pages = client::pages(failed, client.plan_pages(PlanName { name })).await?;
     let mut plans = Vec::new();
     while let Some(page) = pages.next(failed).await? {
         plans.extend(page.plans);

@@ -30,7 +30,7 @@ pub(crate) struct Plan {
     /// The relay host for mail to external domains.
     #[serde(default)]
     pub(crate) relay: Option<SocketAddr>,
-    /// The feature level of an older version, which the nodes imitate.
+    /// The feature level of the previous release, which the nodes imitate.
     #[serde(default)]
     pub(crate) level: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

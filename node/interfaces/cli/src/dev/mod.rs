@@ -70,7 +70,7 @@ pub(crate) struct DevOptions {
     /// Relay for mail to all other domains, in a new sandbox [default: their mail exchangers]
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub(crate) relay: Option<SocketAddr>,
-    /// Feature level of an older version, which the nodes of a new sandbox imitate
+    /// Feature level of the previous release, which the nodes of a new sandbox imitate
     #[arg(long, hide = true)]
     pub(crate) level: Option<u32>,
 }

@@ -186,7 +186,7 @@ mod tests {
         };
         assert_eq!(verdict(true, false, true), Verdict::Ok);
         assert_eq!(verdict(true, true, true), Verdict::Warn);
-        assert_eq!(verdict(true, false, false), Verdict::Warn, "an older node");
+        assert_eq!(verdict(true, false, false), Verdict::Warn);
         assert_eq!(verdict(false, true, true), Verdict::Fault);
     }
 
@@ -200,7 +200,7 @@ mod tests {
         };
         let faults = |other| compare_settings(&node("mx1.example", "lan"), &other);
         assert!(faults(node("mx2.example", "lan")).is_empty());
-        assert!(faults(node("mx2.example", "")).is_empty(), "an older node");
+        assert!(faults(node("mx2.example", "")).is_empty(), "not known");
         let both = faults(node("MX1.example", "global"));
         assert!(both[0].found.contains("smtp.name mx1.example"));
         assert!(both[1].found.contains("global, and this node lan"));

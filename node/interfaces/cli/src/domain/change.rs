@@ -240,8 +240,7 @@ pub(crate) async fn set(
 
 /// Sends the changes of a domain and of its route, and returns the answer to the first.
 ///
-/// A new primary goes with its route in one call, which an older node refuses. Between two calls, the new server would
-/// get the old login. All other changes use the calls that every version knows.
+/// A new primary goes with its route in one call. Between two calls, the new server would get the old login.
 pub(super) async fn send(
     client: &mut Client,
     domain: Option<DomainSetRequest>,

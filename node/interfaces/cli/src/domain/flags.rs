@@ -46,14 +46,13 @@ impl<const OF_PLANS: bool> FromArgMatches for Settings<OF_PLANS> {
 fn flag(setting: &'static Setting) -> Arg {
     let flag = Arg::new(setting.name)
         .long(setting.flag())
-        .aliases((setting.flag() != setting.name).then_some(setting.name))
         .value_name(setting.value)
         .help(setting.help);
     let words = setting.words();
     if words.is_empty() {
         return flag.value_parser(move |text: &str| parse(setting, text));
     }
-    // The released value is `refuse`. `reject` is an alias, because that is the word for what our own port does.
+    // The value is `refuse`. `reject` is an alias, because that is the word for what our own port does.
     let known = |word: &&'static str| {
         PossibleValue::new(*word).aliases((*word == "refuse").then_some("reject"))
     };

@@ -104,7 +104,6 @@ pub(crate) enum Domain {
     /// is not known).
     Signing(signing::Signing),
     /// List or clear the primary's cached answers about recipients
-    #[command(alias = "verdicts")]
     VerifyCache(VerifyCache),
     /// Show or change how mail is delivered to a domain's primary
     ///
@@ -119,7 +118,7 @@ pub(crate) enum Domain {
     /// Set which clients may request delivery with ETRN, finger or ATRN
     ///
     /// `anybody`, `nobody`, or those in some networks. In any case the mail goes to the primary.
-    #[command(alias = "askers", after_help = PICKUP_ACL)]
+    #[command(after_help = PICKUP_ACL)]
     PickupAcl {
         /// The domain
         name: String,

@@ -1,12 +1,9 @@
 //! `holdfast domain show` and `domain list`, and the JSON form of a domain.
 
-use holdfast_admin_proto::{
-    Domain as Shown, DomainFilter, DomainList, DomainState, Empty, Problem,
-};
+use holdfast_admin_proto::{Domain as Shown, DomainFilter, DomainList, DomainState, Problem};
 use holdfast_mail::address::to_unicode;
 use holdfast_operations::domains::mx_coverage::MxCoverage;
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::recipients::{self, source};
 use super::{flags, route, shortened};
@@ -65,7 +62,7 @@ pub(super) async fn list(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = "the domains were not listed";
-    let is_all = is_all(&filter);
+    let is_all = filter.state.is_empty() && filter.plan.is_none();
     let mut pages = search(client, filter, failed).await?;
     let mut list = output.list("domain/v1", &COLUMNS, &NUMBERS);
     while let Some(page) = pages.next(failed).await? {
@@ -101,49 +98,20 @@ impl ProvenDomains {
     }
 }
 
-fn is_all(filter: &DomainFilter) -> bool {
-    filter.state.is_empty() && filter.plan.is_none()
-}
-
 async fn search(
     client: &Client,
     filter: DomainFilter,
     failed: &str,
 ) -> Result<client::Pages<DomainList>, Failure> {
-    let is_all = is_all(&filter);
-    let mut client = client.clone();
-    let mut older = client.clone();
-    let searched = async {
-        match client.domain_search(filter).await {
-            Err(status) if is_all && status.code() == Code::Unimplemented => {
-                client.domain_pages(Empty {}).await
-            }
-            answer => answer,
-        }
-    };
-    let whole = async {
-        if is_all {
-            older.domains(Empty {}).await
-        } else {
-            Err(tonic::Status::unimplemented(
-                "this node cannot filter domains",
-            ))
-        }
-    };
-    client::pages(failed, searched, whole).await
+    client::pages(failed, client.clone().domain_search(filter)).await
 }
 
 fn row(domain: &Shown) -> [String; 7] {
-    // An older node sends no state.
     let state = domain.state.as_ref().map_or("-", |state| &state.word);
     [
         to_unicode(&domain.name).into_owned(),
         domain.primary.clone(),
-        // An older node sends only the total of all open states.
-        domain
-            .queued_messages
-            .unwrap_or(domain.held_messages)
-            .to_string(),
+        domain.queued_messages().to_string(),
         output::bytes(domain.held_bytes),
         Now(domain.now_ms).age(domain.created_at_ms),
         or_none(&domain.plan),

@@ -10,7 +10,6 @@ use super::{Filter, check_ids, clock, wanted};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output, confirm};
-use crate::status;
 
 #[derive(Args, Debug)]
 pub(crate) struct Which {
@@ -47,7 +46,7 @@ pub(crate) struct WhichQueued {
     #[command(flatten)]
     pub(crate) which: Which,
     /// Also select mail that is queued or on hold, not only refused mail; with another state, add only queued mail
-    #[arg(long, alias = "held")]
+    #[arg(long)]
     queued: bool,
     #[command(flatten)]
     states: NotQueued,
@@ -125,7 +124,6 @@ pub(super) async fn run(
         by: std::env::var("SUDO_USER")
             .or_else(|_| std::env::var("USER"))
             .unwrap_or_default(),
-        ..MailDisposeRequest::default()
     };
     let is_final = matches!(how, "bounce" | "discard" | "purge");
     let must_ask = !which.yes && (which.ids.is_empty() || is_final);
@@ -140,7 +138,6 @@ pub(super) async fn run(
             "bytes": reply.bytes,
             "dry_run": which.dry_run,
             "without_content": reply.without_content,
-            "needs_upgrade": reply.needs_upgrade,
             "forged": reply.forged,
             "shared": reply.shared,
             "shared_ids": reply.shared_ids,
@@ -196,12 +193,7 @@ async fn dispose(
     asked: MailDisposeRequest,
 ) -> Result<MailDisposeReply, Failure> {
     let failed = format!("no mail was {}", participle(&asked.how));
-    let has_states = asked.which.as_ref().is_some_and(|it| !it.states.is_empty());
-    if has_states {
-        client::answer(&failed, client.mail_dispose_by_state(asked)).await
-    } else {
-        client::answer(&failed, client.mail_dispose(asked)).await
-    }
+    client::answer(&failed, client.mail_dispose(asked)).await
 }
 
 /// Counts the mail in a dry run, and asks for confirmation. Narrows `asked`, so that later mail is not affected.
@@ -231,10 +223,9 @@ async fn is_confirmed(
     }
     let consequence = match asked.how.as_str() {
         "delete" => " Deleted mail can be restored within 24 hours.",
-        "discard" if status::ask(client).await?.finished.is_some() => {
+        "discard" => {
             " The senders are not notified. Discarded mail can be redelivered within 24 hours."
         }
-        "discard" => " Discarded mail cannot be restored, and the senders are not notified.",
         "bounce" => {
             " The senders are notified that their mail was not delivered. That cannot be undone."
         }
@@ -301,10 +292,6 @@ fn left_out(reply: &MailDisposeReply) -> String {
         (
             reply.forged,
             "the sender may be forged, and gets a bounce only if you name the id",
-        ),
-        (
-            reply.needs_upgrade,
-            "other recipients would change too, until `holdfast cluster finalize-upgrade`",
         ),
     ];
     let reasons = reasons.into_iter().filter(|(messages, _)| *messages > 0);

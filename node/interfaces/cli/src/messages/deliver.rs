@@ -36,16 +36,9 @@ pub(super) async fn run(
         which: Some(wanted(&which.filter, now_ms)),
         dry_run: which.dry_run,
         all: which.all,
-        domain: String::new(),
     };
     let failed = "delivery was not started";
-    let mut older = client.clone();
-    let mut pages = client::pages(
-        failed,
-        client.deliver_pages(asked.clone()),
-        older.deliver(asked),
-    )
-    .await?;
+    let mut pages = client::pages(failed, client.deliver_pages(asked)).await?;
     let mut reply = DeliverReply::default();
     while let Some(page) = pages.next(failed).await? {
         reply.messages += page.messages;

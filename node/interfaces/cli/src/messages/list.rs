@@ -6,7 +6,7 @@ use clap::Args;
 use holdfast_admin_proto::{Mail, MailListRequest};
 use holdfast_mail::MessageId;
 use holdfast_mail::address::{has_part, to_unicode};
-use holdfast_mail::released;
+use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_operations::mail_search::State;
 use serde_json::json;
 
@@ -34,9 +34,6 @@ pub(crate) struct ListMail {
     open: OpenStates,
     #[command(flatten)]
     ended: FinishedStates,
-    /// The older word for --queued
-    #[arg(long, hide = true)]
-    held: bool,
     /// Show at most this many messages, 0 for all [default: 100 in a table, all in JSON]
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
@@ -94,9 +91,7 @@ pub(super) async fn run(
     if output.is_json() {
         return Ok(());
     }
-    if rows.is_empty() && which.held {
-        eprintln!("No such mail is queued. Mail on hold: holdfast mail list --on-hold");
-    } else if rows.is_empty() {
+    if rows.is_empty() {
         eprintln!("There is no such mail.");
     } else {
         output.line(lay_out(&rows, output::terminal_columns()))?;
@@ -122,7 +117,7 @@ fn missing_option(name: &str) -> String {
 
 /// The states to list. An empty list stands for all open mail.
 fn states(which: &ListMail) -> Vec<String> {
-    let mut states = (which.open.others).states(which.open.queued || which.held);
+    let mut states = which.open.others.states(which.open.queued);
     let finished = which.ended.states();
     if finished.is_empty() && which.ended.since.is_some() {
         states.extend(State::FINISHED);
@@ -152,7 +147,7 @@ fn as_row(mail: &Mail, wanted: &str) -> ListedMail {
         // While a primary cannot be reached, its messages have no attempts of their own.
         tries: mail.attempts.max(mail.tries).to_string(),
         state: state_in_words(mail, now),
-        reason: output::plain(&released::without_error_numbers(&last_reason(mail))),
+        reason: output::plain(&without_error_numbers(&last_reason(mail))),
     }
 }
 
@@ -175,21 +170,14 @@ fn state_in_words(mail: &Mail, now: Now) -> String {
 fn last_reason(mail: &Mail) -> String {
     let last = mail.fates.iter().max_by_key(|fate| fate.at_ms);
     match last.filter(|fate| fate.fate != State::Delivered.word()) {
-        Some(fate) => {
-            let of_older_node = || released::admin::fate_reason(&fate.fate, &fate.says);
-            let says = fate.reason.as_deref().unwrap_or_else(of_older_node);
-            match fate.reply.as_str() {
-                "" => says.to_owned(),
-                reply => format!("{says}; {reply}"),
-            }
-        }
+        Some(fate) if fate.reply.is_empty() => fate.reason().to_owned(),
+        Some(fate) => format!("{}; {}", fate.reason(), fate.reply),
         None if mail.why.is_empty() => mail.last_reply.clone(),
         None => mail.why.clone(),
     }
 }
 
 fn as_json(mail: &Mail) -> serde_json::Value {
-    let expires_at = output::time(mail.expires_at_ms);
     let object = json!({
         "id": mail.id,
         "domain": mail.domain,
@@ -201,16 +189,12 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "attempts": mail.attempts,
         "last_reply": mail.last_reply,
         "status": word_of(&mail.state).replace(' ', "_"),
-        // `state` is `status` in the words of earlier releases.
-        "state": mail.state,
         "discard_at": output::time(mail.discard_at_ms),
         "retry_at": output::time(mail.retry_at_ms),
         "tries": mail.tries,
         "why": output::non_empty(&mail.why),
         "next_try_at": output::time(mail.next_try_ms),
-        "expires_at": expires_at,
-        // The name of `expires_at` in earlier releases.
-        "given_back_at": expires_at,
+        "expires_at": output::time(mail.expires_at_ms),
         "not_notified": mail.unnotified.iter().map(states::unnotified_as_json).collect::<Vec<_>>(),
         "fates": mail.fates.iter().map(states::fate_as_json).collect::<Vec<_>>(),
     });
@@ -222,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_option_asks_for_its_state_and_held_for_queued_mail() {
+    fn each_option_asks_for_its_state() {
         #[derive(clap::Parser)]
         struct Line {
             #[command(flatten)]
@@ -230,9 +214,8 @@ mod tests {
         }
         for (line, words) in [
             ("list", ""),
-            ("list --queued --deleted", "held deleted"),
-            ("list --on-hold", "aside"),
-            ("list --held", "held"),
+            ("list --queued --deleted", "queued deleted"),
+            ("list --on-hold", "on_hold"),
             ("list --refused --bounced", "refused bounced"),
             ("list --missed --since 1d", "dropped"),
             ("list --finished", "delivered bounced dropped discarded"),
@@ -279,11 +262,7 @@ mod tests {
             ("notification", "notification", "notification"),
         ] {
             assert_eq!(as_row(&mail(state), "").state, shown);
-            let json = as_json(&mail(state));
-            assert_eq!(
-                (&json["status"], &json["state"]),
-                (&json!(status), &json!(state))
-            );
+            assert_eq!(as_json(&mail(state))["status"], status);
         }
     }
 }

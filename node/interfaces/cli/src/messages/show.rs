@@ -1,7 +1,6 @@
 //! `holdfast mail show`: one message's envelope, header and copies, and the state of each recipient.
 
 use holdfast_admin_proto::{MailBody, MailFate, MailName, MailRecipient, MailShown};
-use holdfast_mail::released;
 use serde_json::{Value, json};
 
 use super::{states, word_of};
@@ -83,12 +82,10 @@ fn received(mail: &MailShown, now: Now) -> String {
 fn sender(mail: &MailShown) -> String {
     let proof = match mail.proof.as_str() {
         _ if mail.authentication.is_empty() => return String::new(),
-        _ if mail.sender_proven => "authenticated",
-        "unknown" => "not authenticated",
+        "proven" => "authenticated",
         "dns_failed" => "not authenticated, because the DNS failed",
         "forged" => "looks forged",
-        // An older node does not send `proof`.
-        _ => "may be forged, so it gets no bounces or delay warnings",
+        _ => "not authenticated",
     };
     format!("{proof} ({})", mail.authentication)
 }
@@ -131,26 +128,16 @@ fn bodies(bodies: &[MailBody]) -> String {
     text
 }
 
-/// The node's sentences about a recipient. A node of 0.3.0 sends only the state.
-fn summary(to: &MailRecipient, now: Now) -> Vec<String> {
-    let mut lines = match (&to.fate, &to.kept) {
-        _ if !to.says.is_empty() => vec![to.says.clone(), to.next.clone()],
-        (Some(fate), Some(kept)) => vec![fate.says.clone(), states::kept_in_words(kept, now)],
-        _ if to.state == "done" => vec!["finished, and not listed".to_owned()],
-        _ => vec![word_of(&to.state).to_owned()],
-    };
-    if to.says.is_empty() && to.expires_at_ms != 0 {
-        lines.push(format!("expires in {}", now.until(to.expires_at_ms)));
-    }
-    lines.push(commands(to).to_owned());
-    lines.retain(|line| !line.is_empty());
-    lines
+/// The node's sentences about a recipient, and the commands that apply to it.
+fn summary(to: &MailRecipient) -> Vec<String> {
+    let lines = [to.says.as_str(), to.next.as_str(), commands(to)].into_iter();
+    let lines = lines.filter(|line| !line.is_empty());
+    lines.map(str::to_owned).collect()
 }
 
 /// What an operator can type next.
 fn commands(to: &MailRecipient) -> &'static str {
     let has_content = to.kept.as_ref().is_some_and(|it| it.content_until_ms != 0);
-    let of_older_node = || released::admin::is_damaged(&to.last_reply);
     match (&to.fate, to.state.as_str()) {
         (Some(_), _) if !has_content => "",
         (Some(fate), _) if fate.fate == "delivered" => {
@@ -158,9 +145,7 @@ fn commands(to: &MailRecipient) -> &'static str {
         }
         (Some(_), _) => "to queue it again: `mail redeliver`",
         (None, "refused") => "to decide now: `mail requeue`, `bounce` or `discard`",
-        (None, "kept back") if to.damaged.unwrap_or_else(of_older_node) => {
-            "to see the damaged copies: `holdfast status`"
-        }
+        (None, "kept back") if to.damaged() => "to see the damaged copies: `holdfast status`",
         (None, "kept back") => "to release it: `mail release`",
         (None, "deleted") => "to restore it: `mail undelete`",
         (None, "done") => "to see how it ended: `mail trace`",
@@ -182,7 +167,7 @@ fn fate_details(fate: &MailFate) -> Vec<String> {
 
 /// One recipient's state in sentences, and then the technical details.
 fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
-    let mut lines = summary(to, now);
+    let mut lines = summary(to);
     if let Some(fate) = &to.fate {
         lines.extend(fate_details(fate));
         return lines;
@@ -198,10 +183,6 @@ fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
             0 => format!("{} delivers it", to.lease_node),
             at => format!("{} tries again {}", to.lease_node, now.when(at)),
         });
-    } else if let at @ 1.. = to.next_try_ms.max(to.retry_at_ms)
-        && to.says.is_empty()
-    {
-        lines.push(format!("next try {}", now.when(at)));
     }
     if !to.primary_down.is_empty() {
         lines.push(format!(
@@ -248,7 +229,6 @@ fn as_json(mail: &MailShown) -> Value {
         "ret": output::non_empty(&mail.ret),
         "envid": output::non_empty(&mail.envid),
         "authentication": output::non_empty(&mail.authentication),
-        "sender_proven": output::non_empty(&mail.authentication).map(|_| mail.sender_proven),
         "proof": output::non_empty(&mail.authentication).and(output::non_empty(&mail.proof)),
         "account": output::non_empty(&mail.account),
         "spam_status": output::non_empty(&mail.spam_status),
@@ -274,8 +254,6 @@ fn recipient_as_json(to: &MailRecipient) -> Value {
     let fields = json!({
         "address": to.address,
         "status": word_of(&to.state).replace(' ', "_"),
-        // `state` is `status` in the words of earlier releases.
-        "state": to.state,
         "attempts": to.attempts,
         "last_reply": output::non_empty(&to.last_reply),
         "next_try_at": output::time(to.next_try_ms),
@@ -360,10 +338,13 @@ mod tests {
                     }),
                     ..to("b@example.org", "held")
                 },
-                to("c@example.org", "done"),
                 MailRecipient {
+                    says: "Finished.".to_owned(),
+                    ..to("c@example.org", "done")
+                },
+                MailRecipient {
+                    says: "Deleted by \u{1b}[2Jann.".to_owned(),
                     fate: Some(MailFate {
-                        says: "deleted by \u{1b}[2Jann".to_owned(),
                         at_ms: 6_400_000,
                         ..MailFate::default()
                     }),
@@ -375,6 +356,8 @@ mod tests {
                 },
                 // The mail of a customer, to a domain that the cluster does not watch.
                 MailRecipient {
+                    says: "Queued.".to_owned(),
+                    next: "The next try is in 4 minutes.".to_owned(),
                     tries: 12,
                     why: "connection refused".to_owned(),
                     next_try_ms: 10_240_000,
@@ -406,17 +389,16 @@ To b@example.org
   NOTIFY=NEVER
 
 To c@example.org
-  finished, and not listed
+  Finished.
   to see how it ended: `mail trace`
 
 To e@example.org
-  deleted by  [2Jann
-  its content was removed to make room for new mail
+  Deleted by  [2Jann.
   at 1970-01-01T01:46:40Z
 
 To d@other.example
-  queued
-  next try in 4m
+  Queued.
+  The next try is in 4 minutes.
   no connection in 12 attempts, the last one: connection refused"
         );
     }

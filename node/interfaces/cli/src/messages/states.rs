@@ -26,7 +26,7 @@ pub(super) struct NotQueued {
     #[arg(long)]
     pub(super) refused: bool,
     /// Only mail that is on hold until an operator or the customer releases it
-    #[arg(long, alias = "aside")]
+    #[arg(long)]
     pub(super) on_hold: bool,
     /// Only deleted mail, which can be restored
     #[arg(long)]
@@ -107,13 +107,9 @@ fn chosen(options: [(bool, State); 4]) -> Vec<State> {
     given.map(|(_, state)| state).collect()
 }
 
-/// The names of states in a request. Older nodes know "on hold" only as `aside`.
+/// The names of states in a request.
 pub(super) fn words(states: &[State]) -> Vec<String> {
-    let word = |state: &State| match state {
-        State::OnHold => "aside".to_owned(),
-        state => state.as_str().to_owned(),
-    };
-    states.iter().map(word).collect()
+    states.iter().map(|state| state.word().to_owned()).collect()
 }
 
 /// Whether, and for how long, finished mail can be redelivered.

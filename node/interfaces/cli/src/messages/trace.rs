@@ -75,13 +75,7 @@ pub(super) async fn run(
         until_ms: asked.until.map_or(0, |until| until.ago_ms(now_ms)),
     };
     let failed = "the history could not be read";
-    let mut older = client.clone();
-    let mut pages = client::pages(
-        failed,
-        client.mail_trace_pages(request.clone()),
-        older.mail_trace(request),
-    )
-    .await?;
+    let mut pages = client::pages(failed, client.mail_trace_pages(request)).await?;
     let mut is_empty = true;
     let mut end = MailTraceReply::default();
     while let Some(page) = pages.next(failed).await? {

@@ -111,8 +111,6 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
             "tries": domain.tries,
             "expiring": domain.expiring,
             "expiring_not_notified": domain.expiring_unnotified,
-            // The older name of `expiring`.
-            "given_back_soon": domain.expiring,
             "given_back_from": output::time(domain.expires_ms),
         })).collect::<Vec<_>>(),
         "domains_more": status.domains_more,

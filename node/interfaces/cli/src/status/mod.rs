@@ -8,7 +8,6 @@ pub(crate) mod top;
 use clap::Args;
 use holdfast_admin_proto::{Empty, NodeStatus, StatusReply};
 pub(crate) use holdfast_reports::faults::is_healthy;
-use holdfast_reports::status::judge_for_older_node;
 use serde_json::json;
 
 use crate::cli::Global;
@@ -58,9 +57,7 @@ pub(crate) async fn show(client: &mut Client, output: Output, part: Part) -> Res
 
 pub(crate) async fn ask(client: &mut Client) -> Result<StatusReply, Failure> {
     let failed = "the status could not be read";
-    let mut status = client::answer(failed, client.status(Empty {})).await?;
-    judge_for_older_node(&mut status);
-    Ok(status)
+    client::answer(failed, client.status(Empty {})).await
 }
 
 async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure> {

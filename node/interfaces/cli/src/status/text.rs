@@ -179,13 +179,6 @@ pub(super) fn mail(status: &StatusReply) -> String {
     if queued >= all {
         return format!("Queued: {count}, {size}.");
     }
-    let domains = &status.domains;
-    // An older node does not say how much is queued.
-    let is_known =
-        queued > 0 || domains.is_empty() || domains.iter().any(|it| !it.state.is_empty());
-    if !is_known {
-        return format!("Mail: {count}, {size}.");
-    }
     format!(
         "Mail: {count}, {size}. Queued: {queued}. Refused, on hold, deleted or DSNs: {} (holdfast mail list).",
         all - queued
@@ -239,7 +232,7 @@ pub(super) fn domains(status: &StatusReply) -> comfy_table::Table {
         let by = nodes.find(|node| node.id == domain.lease_node);
         table.add_row(vec![
             to_unicode(&domain.domain).into_owned(),
-            queued(domain).to_string(),
+            domain.waiting.to_string(),
             output::bytes(domain.bytes),
             now.age(domain.oldest_ms),
             by.map_or_else(|| "-".to_owned(), |node| node.name.clone()),
@@ -250,16 +243,7 @@ pub(super) fn domains(status: &StatusReply) -> comfy_table::Table {
     table
 }
 
-/// The number of queued messages. An older node sends only the total of all states, which is used instead.
-fn queued(domain: &DomainStatus) -> u64 {
-    if domain.waiting == 0 && domain.state.is_empty() {
-        domain.messages
-    } else {
-        domain.waiting
-    }
-}
-
-/// A domain's state in words. An older node sends only the primary's last reply.
+/// A domain's state in words. If it has no problem, the primary's last reply says why its mail waits.
 fn state_of(domain: &DomainStatus) -> &str {
     if domain.state.is_empty() {
         &domain.last_reply
@@ -344,7 +328,7 @@ mod tests {
             held: 318,
             disk_free_bytes: 71,
             disk_total_bytes: 100,
-            version: "0.1.0".into(),
+            version: "0.6.0".into(),
             smtp_name: "mx1.example.net".into(),
             ..node(id, true)
         };
@@ -405,8 +389,8 @@ Leader n1 (term 4).
 Cluster 7671bdee530af5a13b365cc1c58102c9
 
 NODE  REGION  ROLE    STATE        LAG    RTT  MAIL  FREE  VERSION
-n1    eu      leader  ready          0      -   318   71%  0.1.0
-n2    us      voter   ready          1  40 ms   318   71%  0.1.0
+n1    eu      leader  ready          0      -   318   71%  0.6.0
+n2    us      voter   ready          1  40 ms   318   71%  0.6.0
 n3    ap      voter   unreachable    -      -     -     -  -
 n3 does not answer: no answer within 2 s (runbook HoldfastNodeDown).
 
@@ -440,11 +424,11 @@ Bounced: 3 messages for late.example, the last 1h6m ago."
                 .collect(),
             ..Default::default()
         };
-        assert_eq!(upgrade_advice(&at(3, [3, 3])), None);
-        assert_eq!(upgrade_advice(&at(3, [3, 0])), None);
-        let waits = upgrade_advice(&at(2, [3, 2])).unwrap();
+        assert_eq!(upgrade_advice(&at(11, [11, 11])), None);
+        assert_eq!(upgrade_advice(&at(11, [11, 0])), None);
+        let waits = upgrade_advice(&at(10, [11, 10])).unwrap();
         assert!(waits.ends_with("not answering: n2"), "{waits}");
-        let done = upgrade_advice(&at(2, [3, 3])).unwrap();
+        let done = upgrade_advice(&at(10, [11, 11])).unwrap();
         assert!(
             done.ends_with("holdfast cluster finalize-upgrade"),
             "{done}"

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use holdfast_admin_proto::DomainSetRequest;
 use holdfast_admin_proto::admin_client::AdminClient;
-use holdfast_admin_proto::{DomainSetRequest, Empty};
 use holdfast_net::grpc::unix_channel;
 
 use crate::alone::{Alone, says, text};
@@ -22,7 +22,7 @@ const RECIPIENTS: usize = 100_000;
 fn lists_come_whole_however_many_customers_there_are() {
     let alone = Alone::start("many");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let older = runtime.block_on(async {
+    runtime.block_on(async {
         let client = AdminClient::new(unix_channel(&alone.socket_path()));
         let mut adding = tokio::task::JoinSet::new();
         for number in 0..DOMAINS {
@@ -33,7 +33,7 @@ fn lists_come_whole_however_many_customers_there_are() {
             }
             let mut client = client.clone();
             let request = DomainSetRequest {
-                name: format!("customer{number}.example"),
+                name: domain_name(number),
                 primary: "127.0.0.1:1".to_owned(),
                 must_be_new: true,
                 ..DomainSetRequest::default()
@@ -43,16 +43,11 @@ fn lists_come_whole_however_many_customers_there_are() {
         for added in adding.join_all().await {
             added.expect("a domain");
         }
-        // Older programs ask for the whole list.
-        let mut client = client.max_decoding_message_size(usize::MAX);
-        let list = client.domains(Empty {}).await.expect("all domains");
-        list.into_inner().domains
     });
-    assert_eq!(older.len(), DOMAINS);
     let ran = alone.run(&["domain", "list", "--json"]);
     assert!(ran.status.success(), "{}", text(&ran.stderr));
     let listed: BTreeSet<String> = text(&ran.stdout).lines().map(name).collect();
-    let all: BTreeSet<String> = older.into_iter().map(|domain| domain.name).collect();
+    let all: BTreeSet<String> = (0..DOMAINS).map(domain_name).collect();
     assert_eq!(listed, all);
 }
 
@@ -72,6 +67,10 @@ fn a_list_of_recipients_is_replaced_as_a_whole_however_long_it_is() {
         import(&alone, &more, 5);
         assert_eq!(listed(&alone), list);
     }
+}
+
+fn domain_name(number: usize) -> String {
+    format!("customer{number}.example")
 }
 
 fn import(alone: &Alone, names: &[String], exit: i32) {

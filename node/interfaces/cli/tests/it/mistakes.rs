@@ -1,4 +1,4 @@
-//! A mistaken change of a lifetime or a list costs no mail, before and after an upgrade is finalized.
+//! A mistaken change of a lifetime or a list costs no mail.
 
 use std::fs;
 use std::thread::{scope, sleep};
@@ -6,19 +6,18 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::alone::{Alone, says, serve, text};
+use crate::alone::{Alone, says, text};
 use crate::sessions::no_names;
 
 const DAY_MS: u64 = 86_400_000;
-const LEVEL_5: &str = "sandbox_level = 5\n";
 
 /// A node with a clock that the test moves, and a.example, whose primary is down.
 struct Operator(Alone);
 
 impl Operator {
-    fn at(name: &str, level: &str) -> Self {
+    fn start(name: &str) -> Self {
         let dns = no_names();
-        let more = format!("sandbox_clock = \"clock\"\n{level}[dns]\nservers = [\"{dns}\"]\n");
+        let more = format!("sandbox_clock = \"clock\"\n[dns]\nservers = [\"{dns}\"]\n");
         let operator = Self(Alone::begin(name, &more));
         operator.says("cluster init", 0, "created");
         let add = "domain add a.example --primary 127.0.0.1:9 --sender-check off";
@@ -118,7 +117,7 @@ const COMMANDS: [(&str, &str); 5] = [
 
 #[test]
 fn every_command_tells_of_a_shorter_lifetime_and_its_way_back_works() {
-    let operator = Operator::at("shorter", "");
+    let operator = Operator::start("shorter");
     operator.has_old_mail();
     operator.write("hold = \"5d\"");
     let grace = || operator.json("domain show a.example")["shortened"].clone();
@@ -156,7 +155,7 @@ fn every_command_tells_of_a_shorter_lifetime_and_its_way_back_works() {
 
 #[test]
 fn the_grace_of_a_plan_is_ended_by_the_option_alone() {
-    let operator = Operator::at("plan-grace", "");
+    let operator = Operator::start("plan-grace");
     operator.has_old_mail();
     operator.says(
         "plan set long --lifetime 5d",
@@ -174,7 +173,7 @@ fn the_grace_of_a_plan_is_ended_by_the_option_alone() {
 
 #[test]
 fn a_failed_export_rejects_nobody_and_the_next_good_one_mends_the_list() {
-    let operator = Operator::at("export", "");
+    let operator = Operator::start("export");
     let whole = users(2_000);
     let other: String = whole.replace("user", "other");
     for failed in ["Unauthorized\n", &users(500), &other] {
@@ -216,69 +215,10 @@ fn a_failed_export_rejects_nobody_and_the_next_good_one_mends_the_list() {
 }
 
 #[test]
-fn until_the_upgrade_is_finalized_what_would_cost_mail_needs_its_option() {
-    let mut operator = Operator::at("level-5", LEVEL_5);
-    operator.has_old_mail();
-    operator.write("hold = \"5d\"");
-    for (shortening, _) in COMMANDS {
-        operator.says(&format!("{shortening} --dry-run"), 5, "add --expire-now");
-        operator.says(shortening, 5, "add --expire-now");
-    }
-    let shown = operator.json("domain show a.example");
-    assert_eq!(shown["policy"]["hold_seconds"], 2_592_000.0);
-    operator.says(
-        "domain set a.example --lifetime 10d",
-        0,
-        "The first expires at 20",
-    );
-    operator.says(
-        "domain apply FILE --expire-now",
-        0,
-        "The first expires at once.",
-    );
-    operator.waits_until_nothing_is_queued();
-
-    operator.export(&users(2_000));
-    operator.says("domain apply FILE", 0, "changed");
-    operator.export(&users(500));
-    operator.says("domain apply FILE", 5, "would lose 1500 of its 2000 names");
-    operator.says(
-        "domain recipients a.example --clear",
-        5,
-        "add --confirm-removal",
-    );
-    assert_eq!(operator.answer_for("user1999"), "250");
-    operator.says("domain apply FILE --confirm-removal", 0, "is confirmed");
-    assert_eq!(operator.answer_for("user1999"), "451");
-
-    let exported = operator.run("domain export").stdout;
-    fs::write(operator.0.folder().join("domains.toml"), exported).expect("written");
-    operator.says("domain apply FILE", 0, "Nothing to change");
-    operator.write("keep_finished = \"7d\"\nquota = \"1 GB\"");
-    operator.says("domain apply FILE", 0, "quota: none -> 1 GB");
-    let add = "domain add b.example --primary 127.0.0.1:9 --keep-delivered 2d";
-    operator.says(add, 5, "finalize-upgrade");
-    operator.says("domain show b.example", 6, "No domain");
-    operator.says("plan set long --keep-finished 2d", 5, "finalize-upgrade");
-
-    let node = &mut operator.0;
-    node.kill();
-    let file = fs::read_to_string(&node.file).expect("its file");
-    fs::write(&node.file, file.replace(LEVEL_5, "")).expect("written");
-    node.node = serve(&node.file, &node.socket, "smtp");
-    let is_finalized = (0..600).any(|_| {
-        sleep(Duration::from_millis(100));
-        operator.run("cluster finalize-upgrade").status.success()
-    });
-    assert!(is_finalized);
-    operator.says(add, 0, "keep-delivered: 2d");
-}
-
-#[test]
 fn much_finished_mail_goes_with_its_domain_and_only_with_it() {
     const SENDERS: u64 = 5;
     const EACH: u64 = 220;
-    let operator = Operator::at("removal", "");
+    let operator = Operator::start("removal");
     scope(|scope| {
         for _ in 0..SENDERS {
             scope.spawn(|| (0..EACH).for_each(|_| assert_eq!(operator.answer_for("joe"), "250")));
@@ -307,7 +247,7 @@ fn much_finished_mail_goes_with_its_domain_and_only_with_it() {
 
 #[test]
 fn a_slip_neither_purges_a_former_customers_mail_nor_shortens_a_month_to_a_minute() {
-    let operator = Operator::at("slips", "");
+    let operator = Operator::start("slips");
     operator.write("lifetime = \"2m\"");
     for command in [
         "domain set a.example --lifetime 1m",

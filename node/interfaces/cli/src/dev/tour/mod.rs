@@ -16,7 +16,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use holdfast_admin_proto::{AccountSetRequest, Empty, OperatorAddRequest, Outage};
+use holdfast_admin_proto::{AccountName, AccountSetRequest, OperatorAddRequest, Outage};
 use holdfast_message::Header;
 use holdfast_proto::ledger::Policy;
 use serde::Serialize;
@@ -180,8 +180,9 @@ impl Tour {
     ) -> Result<(), Failure> {
         let plan = sandbox.plan();
         let client = &mut sandbox.client(&sandbox.plan().nodes[0].name).await?;
-        let accounts = client::answer(FAILED, client.accounts(Empty {})).await?;
-        if accounts.accounts.is_empty() {
+        let asked = client.account_pages(AccountName::default());
+        let mut accounts = client::pages(FAILED, asked).await?;
+        if accounts.next(FAILED).await?.is_none() {
             if !output.is_json() {
                 eprintln!(
                     "The cluster runs. Senders send mail, and the nodes find the customer's server down …"

@@ -9,7 +9,6 @@ use holdfast_operations::domains::recipients::loss_sentence;
 use serde_json::json;
 
 use super::concurrent::Concurrent;
-use super::require_own_settings;
 use crate::client::{self, Client};
 use crate::domain::file::Value;
 use crate::domain::file::entry::keys;
@@ -65,7 +64,6 @@ pub(crate) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
 
 /// Also says on standard error what a file cannot have.
 async fn read_keys(mut client: Client, shown: Shown) -> Result<Keys, Failure> {
-    require_own_settings(&shown, FAILED)?;
     if shown.proof.is_some() {
         let why = format!(
             "{} is only ordered, and a file would add it without its proof",
@@ -82,9 +80,10 @@ async fn read_keys(mut client: Client, shown: Shown) -> Result<Keys, Failure> {
     for (_, what) in left_out.into_iter().filter(|(has, _)| *has) {
         eprintln!("{name}: The file does not have {what}.");
     }
-    let listed = match shown.has_recipients {
-        Some(false) => Vec::new(),
-        _ => recipients::listed(&mut client, &shown.name, FAILED).await?,
+    let listed = if shown.has_recipients() {
+        recipients::listed(&mut client, &shown.name, FAILED).await?
+    } else {
+        Vec::new()
     };
     if shown.lost_names > 0 {
         let says = loss_sentence(shown.lost_names);

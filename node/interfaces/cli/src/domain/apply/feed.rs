@@ -6,14 +6,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_admin_proto::{DomainFeedReply, DomainFeedRequest, FeedRunRequest};
+use holdfast_admin_proto::{DomainFeedReply, DomainFeedRequest, Empty, FeedRunRequest};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::explain::primary_text;
 use holdfast_operations::domains::names::parse_primary;
 use holdfast_operations::domains::settings::RECIPIENTS_MAX;
 use holdfast_recipient_files::feed::Feed;
 use serde_json::json;
-use tonic::Code;
+use tonic::{Code, Response};
 
 use super::concurrent::Concurrent;
 use super::{Apply, existing_domains};
@@ -101,7 +101,14 @@ async fn record_run(
             is_last_part: rest.is_empty(),
         };
         let failed = "the lists are in sync, but this run was not recorded";
-        client::answer(failed, client.feed_run(request)).await?;
+        let asked = async {
+            match client.feed_run(request).await {
+                // A node of 0.6.0 lacks this call. No node records a run before the upgrade is finalized.
+                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Empty {})),
+                answer => answer,
+            }
+        };
+        client::answer(failed, asked).await?;
         if rest.is_empty() {
             return Ok(());
         }
@@ -162,10 +169,7 @@ async fn sync(
         client.domain_feed(request).await.inspect_err(|status| {
             stops_run = matches!(
                 status.code(),
-                Code::Unimplemented
-                    | Code::PermissionDenied
-                    | Code::Unauthenticated
-                    | Code::Unavailable
+                Code::PermissionDenied | Code::Unauthenticated | Code::Unavailable
             );
         })
     };

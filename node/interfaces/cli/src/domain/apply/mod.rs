@@ -171,23 +171,11 @@ async fn existing_domains(client: &Client) -> Result<BTreeMap<Domain, Shown>, Fa
     let mut pages = ProvenDomains::ask(client, failed).await?;
     while let Some(page) = pages.next(failed).await? {
         for shown in page {
-            require_own_settings(&shown, failed)?;
             let name = Domain::parse(&shown.name);
             known.insert(name.map_err(|error| Failure::new(failed, error))?, shown);
         }
     }
     Ok(known)
-}
-
-/// Fails if the domain comes from an older node, which does not tell the domain's own settings from inherited ones.
-pub(super) fn require_own_settings(shown: &Shown, failed: &str) -> Result<(), Failure> {
-    if shown.own.is_some() {
-        return Ok(());
-    }
-    let why = "the node runs an older version, which does not report all settings of a domain";
-    Err(Failure::new(failed, why)
-        .exit(Exit::Refused)
-        .fix("upgrade the node, or ask another one with --node"))
 }
 
 /// Compares each entry with its domain, and takes that domain out of `known`.

@@ -76,7 +76,7 @@ pub(crate) fn run(asked: &FromPostfix, output: Output) -> Result<Exit, Failure> 
         report.note("master.cf was not read. Its options can overrule these settings.");
     }
     for domain in &mut domains {
-        // Programs read the lifetime under its released key.
+        // In JSON, the key for the lifetime is `hold`, as in an export.
         if output.is_json()
             && let Some(lifetime) = domain.remove("lifetime")
         {

@@ -17,7 +17,7 @@ use holdfast_mail::Domain;
 use holdfast_operations::domains::recipients::loss_sentence;
 use holdfast_recipient_files::{self as files, Difference, FILE_BYTES_MAX, LeftOut, RecipientFile};
 use serde_json::{Value, json};
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 use crate::client::{self, Client, by_name};
 use crate::failure::{Exit, Failure};
@@ -139,19 +139,11 @@ pub(crate) async fn set(
     dry_run: bool,
     failed: &str,
 ) -> Result<RecipientsSetReply, Failure> {
-    if !dry_run {
-        return client::answer(failed, client.recipients_set(request)).await;
+    if dry_run {
+        client::answer(failed, client.recipients_preview(request)).await
+    } else {
+        client::answer(failed, client.recipients_set(request)).await
     }
-    let asked = async {
-        match client.recipients_preview(request).await {
-            // A node of an older version has no lost names, and refuses nothing for them.
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok(Response::new(RecipientsSetReply::default()))
-            }
-            answer => answer,
-        }
-    };
-    client::answer(failed, asked).await
 }
 
 /// The names on a domain's list.

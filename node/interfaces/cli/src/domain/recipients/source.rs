@@ -103,11 +103,6 @@ pub(crate) async fn run(
                 "A new secret, client certificate, `--every` or `--whole` leaves the feed of people as it is. Any other change ends it, and the customer can allow it again under Inboxes, \"Import users\"."
             );
         }
-        if asked.whole && set.source.as_ref().is_some_and(|it| !it.whole) {
-            let failed = format!("the source of {domain} is set, but not declared whole");
-            return Err(Failure::new(&failed, "this node has an older version")
-                .fix("finalize the upgrade, and repeat the command"));
-        }
         fetches |= set.source.is_some() && set.proof.is_none();
     }
     if fetches {
@@ -149,7 +144,6 @@ fn source(asked: &Source, failed: &str) -> Result<Option<wire::Source>, Failure>
         .as_ref()
         .map(|file| secret_in(file, failed))
         .transpose()?;
-    // A node of 0.3.0 ignores the token URL. Without `secret` it refuses the source, instead of sending it the secret.
     let (secret, client_secret) = match asked.token_url {
         Some(_) => (None, secret),
         None => (secret, None),

@@ -207,6 +207,7 @@ mod tests {
         let domain = |n: usize| DomainStatus {
             domain: format!("customer{n}.example"),
             messages: 159,
+            waiting: 159,
             bytes: 20_600_000,
             oldest_ms: now_ms - 8_040_000,
             lease_node: 2,
@@ -230,6 +231,7 @@ mod tests {
             ],
             health: "Degraded: n3 not answering. No spare node: if one more fails, no mail is accepted. One region has a majority.".into(),
             held_messages: domains as u64 * 159,
+            waiting_messages: domains as u64 * 159,
             held_bytes: 41_200_000,
             domains: (1..=domains).map(domain).collect(),
             ..StatusReply::default()
@@ -270,7 +272,7 @@ n1    eu      leader  ready          0      -   318   71%  12.5    6.0
 n2    us      voter   ready          0  40 ms   318   71%  25.0    6.0
 n3    ap      voter   unreachable    -      -     -     -     -      -
 
-Mail: 318 messages, 41 MB.
+Queued: 318 messages, 41 MB.
 DOMAIN             QUEUED  BYTES  OLDEST  BY  NEXT  STATE
 customer1.example     159  21 MB   2h14m  n2    2s  451 4.7.1 come back 2J in f…
 customer2.example     159  21 MB   2h14m  n2    2s  451 4.7.1 come back 2J in f…"
