@@ -182,7 +182,7 @@ impl Replica {
             // Nodes that do not know a command would stop at it.
             let is_too_new = |command: &Command| {
                 let needed = command.level();
-                needed > holdfast_ledger::level::FIRST
+                needed > holdfast_ledger::level::NEWEST - 1
                     && !raises_level(command)
                     && needed > self.level()
             };
@@ -264,7 +264,7 @@ impl Replica {
         recorded.unwrap_or_else(level::known)
     }
 
-    /// Reads rows for which no default is safe: with "level 1" or "no members", callers would drop fields of an
+    /// Reads rows for which no default is safe: with a wrong level or no members, callers would drop fields of an
     /// envelope, or send mail to the cluster itself. So a failed read ends the process, as it does in `apply`.
     pub(crate) fn read_or_stop<T>(
         &self,

@@ -16,7 +16,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The file's name is this prefix, followed by the content of [`BOOT_ID`].
 const PREFIX: &str = "answers.";
 
-/// The id changes at each boot. Older versions read only the file of the current boot, and delete the others.
+/// The id changes at each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// Each line of the file is the sign of a note, followed by a message id.

@@ -85,7 +85,7 @@ impl Proposal<'_> {
     async fn propose(&mut self, command: impl Fn() -> Command) -> Result<Reply, ProposeError> {
         let message = self.message;
         let needs_origin = message.fingerprint.is_some() || message.has_reached_a_mailbox;
-        if !needs_origin || message.level < level::FINGERPRINTS {
+        if !needs_origin {
             return self.replica.propose(command(), self.deadline).await;
         }
         if let Some(fingerprint) = message.fingerprint {
@@ -99,8 +99,8 @@ impl Proposal<'_> {
             client_may_be_gone: false,
             besides: None,
             primary_may_have_it: message.primary_may_have_it,
-            is_beyond_quota: message.has_reached_a_mailbox && message.level >= level::FATES,
-            wants_confirmation: message.level >= level::CONFIRMED_ANSWERS,
+            is_beyond_quota: message.has_reached_a_mailbox,
+            wants_confirmation: true,
         };
         let mut check_deadline = None;
         loop {

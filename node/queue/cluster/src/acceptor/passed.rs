@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::{TOMBSTONE_KEPT, level, query};
+use holdfast_ledger::{TOMBSTONE_KEPT, query};
 use holdfast_mail::{Domain, MessageId, mutant};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -69,16 +69,15 @@ impl Message {
         })
     }
 
-    /// Whether the message may go to the primary of `domain` without the risk of a second copy. If so, equal messages
+    /// Whether the message may go to its primary without the risk of a second copy. If so, equal messages
     /// wait for it from now on, and this node's state has all mail that was accepted before.
-    pub fn begin_pass<'a>(&'a mut self, domain: &'a Domain) -> BoxFuture<'a, bool> {
+    pub fn begin_pass(&mut self, _: &Domain) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let replica = &self.body.replica;
             let begin = |fingerprint| Pass::begin(replica, fingerprint, self.envelope.id);
             self.pass = self.fingerprint.map(begin);
             replica.read_barrier().await
                 && !self.may_repeat_a_queued_one().await
-                && self.rest_can_be_queued(domain)
                 // A disconnected sender retries, and the ledger recognises a retry more reliably than this node.
                 && !self.client_may_be_gone()
         })
@@ -91,22 +90,10 @@ impl Message {
             Ok(None) => false,
             Ok(Some(last)) => {
                 last.is_unanswered
-                    || self.level >= level::CONFIRMED_ANSWERS
-                        && answers::ask(replica, last.node, last.attempt).await
-                            != SenderAnswered::Yes
+                    || answers::ask(replica, last.node, last.attempt).await != SenderAnswered::Yes
             }
             Err(_) => true,
         }
-    }
-
-    /// Whether the cluster would accept the message if the primary takes it for only some recipients.
-    fn rest_can_be_queued(&self, domain: &Domain) -> bool {
-        if self.level >= level::FATES || self.envelope.recipients.len() == 1 {
-            return true;
-        }
-        let view = self.body.replica.view();
-        let refusal = query::quota_refusal(&view, domain, self.envelope.body.len);
-        matches!(refusal, Ok(None))
     }
 
     /// The primary has accepted the message for all recipients.
@@ -225,7 +212,7 @@ impl Drop for Pass {
     }
 }
 
-/// The replies of this node, and of the members that answer. Older versions do not know the request.
+/// The replies of this node, and of the members that answer.
 async fn ask_all(replica: &Replica, fingerprint: Fingerprint) -> Vec<wire::PassedReply> {
     let asking = replica.members().into_iter().map(|member| async move {
         if member.id == replica.me().id {

@@ -4,8 +4,8 @@
 //! id, applies the entry, and flushes its log. One timer runs over all steps, so the test needs no list of causes. A real
 //! message that is accepted meanwhile stands in for the test message, so a node that is only busy passes.
 //!
-//! The ledger judges the id of a `Cancel` as that of an `Accept`, and every version knows the command. It deletes the
-//! body, and shows in no list or count. It also needs no body at the gate, so a test never holds up the log.
+//! The ledger judges the id of a `Cancel` as that of an `Accept`. The command deletes the body, and shows in no list
+//! or count. It also needs no body at the gate, so a test never holds up the log.
 //!
 //! The outcome only goes into reports (`membership/health.rs`). It stops no vote, no delivery and no mail.
 

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::try_join_all;
-use futures::{StreamExt, TryStreamExt};
 use holdfast_cluster_proto as wire;
 use holdfast_mail::{BodyRef, MessageId};
 use holdfast_system::blocking;
 use tokio::time::timeout;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
-use super::fetch::{FETCHES_MAX, SILENCE_MAX};
+use super::fetch::SILENCE_MAX;
 use super::receiver::{Receiver, Stored};
 use super::{Bodies, storage};
 
@@ -67,45 +67,8 @@ impl Bodies {
         };
         let mut client = self.client(source)?;
         let asked = timeout(SILENCE_MAX, client.pull_many(request)).await;
-        match asked.map_err(silent)? {
-            Ok(pieces) => self.take_all(pieces.into_inner(), wanted).await,
-            // A node up to feature level 5 has no `PullMany`.
-            Err(status) if status.code() == Code::Unimplemented => {
-                let pulls = ids.iter().map(|id| self.pull_one(source, *id, wanted));
-                let pulls = futures::stream::iter(pulls.collect::<Vec<_>>());
-                pulls
-                    .buffer_unordered(FETCHES_MAX)
-                    .try_concat()
-                    .await
-                    .map(BTreeSet::from_iter)
-            }
-            Err(status) => Err(status),
-        }
-    }
-
-    async fn pull_one(
-        &self,
-        source: u64,
-        id: MessageId,
-        wanted: &Arc<WantedBodies>,
-    ) -> Result<Vec<MessageId>, Status> {
-        let request = wire::PullRequest {
-            envelope: self.0.peers.envelope(source),
-            body: id_to_wire(&id),
-            index: u64::MAX,
-            ..wire::PullRequest::default()
-        };
-        let mut client = self.client(source)?;
-        let asked = timeout(SILENCE_MAX, client.pull(request)).await;
-        let sent = match asked.map_err(silent)? {
-            Ok(pieces) => self.take_all(pieces.into_inner(), wanted).await,
-            Err(status) => Err(status),
-        };
-        let has_none = [Code::NotFound, Code::FailedPrecondition, Code::DataLoss];
-        match sent {
-            Err(status) if has_none.contains(&status.code()) => Ok(Vec::new()),
-            sent => sent.map(Vec::from_iter),
-        }
+        let pieces = asked.map_err(silent)??.into_inner();
+        self.take_all(pieces, wanted).await
     }
 
     /// Writes on a blocking thread, because a link can be faster than a disk.

@@ -11,7 +11,7 @@
 use std::io;
 use std::time::Duration;
 
-use holdfast_ledger::{Batch, Command, MARK_MAX, level, query};
+use holdfast_ledger::{Batch, Command, MARK_MAX, query};
 use holdfast_mail::{MessageId, mutant};
 use holdfast_system::{blocking, spawn};
 use openraft::EntryPayload;
@@ -64,7 +64,7 @@ pub(super) async fn decide(replica: &Replica, bodies: Vec<Unreadable>) -> io::Re
             || query::is_damaged(&view, id).map_err(unreadable_state)?;
         ids.extend((!is_decided && (is_accepted || has_no_waiting_sender)).then_some(id));
     }
-    if replica.level() < level::DAMAGE || mutant("damage-is-never-decided") {
+    if mutant("damage-is-never-decided") {
         return Ok(());
     }
     for messages in ids.chunks(MARK_MAX) {

@@ -22,7 +22,7 @@ use super::{Bodies, Need};
 
 /// The number of fetches at a time, for all requests together. A node that was away needs many bodies. Each fetch
 /// has 256 KiB in memory.
-pub(super) const FETCHES_MAX: usize = 16;
+const FETCHES_MAX: usize = 16;
 
 /// How long a peer may take for its first answer before the next peer is asked. The first peer is usually the leader.
 /// If it is lost, the body must soon come from another node, or no entry could be committed. On a busy link an answer

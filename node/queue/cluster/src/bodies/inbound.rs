@@ -28,9 +28,6 @@ const UNFLUSHED_MAX: usize = 1024;
 /// How long a marker may take among small bodies: a round trip between continents, and two lost packets.
 const MARKER_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A peer up to feature level 7 sends no markers. Its bodies have this time to begin.
-const UNMARKED_TIME: Duration = Duration::from_millis(50);
-
 /// A peer, and one of its lanes.
 type Source = (u64, BodyLane);
 
@@ -155,9 +152,9 @@ impl Bodies {
     pub(super) async fn drain(&self, lane: BodyLane) {
         let streams = self.0.inbound.0.lock().clone();
         let drained = streams.into_iter().map(|((_, kind), markers)| async move {
-            if kind == BodyLane::Unspecified || mutant("bodies-are-awaited-by-time") {
-                sleep(UNMARKED_TIME).await;
-                self.timed_out("a peer without markers");
+            if mutant("bodies-are-awaited-by-time") {
+                sleep(Duration::from_millis(50)).await;
+                self.timed_out("a body without a marker");
             } else if kind == lane {
                 self.wait_for_marker(lane, &markers).await;
             }
@@ -195,13 +192,10 @@ mod tests {
     use crate::tests::Alone;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn only_a_peer_that_names_its_lane_is_asked_and_the_end_of_its_stream_ends_the_wait() {
+    async fn only_the_lane_of_a_body_is_asked_and_the_end_of_its_stream_ends_the_wait() {
         let alone = Alone::start().await;
         let bodies = alone.replica.bodies();
-        for (lane, marker, timeouts) in [
-            (BodyLane::Small, Some(1), 0),
-            (BodyLane::Unspecified, None, 1),
-        ] {
+        for (lane, marker) in [(BodyLane::Small, Some(1)), (BodyLane::Large, None)] {
             let (peer, pieces) = mpsc::unbounded();
             let mut replies = bodies.receive(2, lane, pieces).boxed();
             let ended = async move {
@@ -211,7 +205,7 @@ mod tests {
                 assert_eq!(replies.next().await, None);
             };
             futures::join!(bodies.drain(BodyLane::Small), ended);
-            assert_eq!(bodies.take_timeouts().len(), timeouts);
+            assert_eq!(bodies.take_timeouts(), [""; 0]);
             assert!(bodies.0.inbound.0.lock().is_empty());
         }
         alone.close().await;

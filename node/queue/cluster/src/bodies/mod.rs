@@ -8,7 +8,7 @@
 //! - A body of several pieces is durable on a quorum and on the leader before its `Accept` is proposed, so that no
 //!   batch waits for a long transfer. No message waits for a member outside the fastest quorum, unless that is the leader.
 //! - A node waits for a body only while the body is under way, or until the streams have shown that they do not bring
-//!   it. A timer ends such a wait only after a fault, on an overloaded link, or with a peer up to feature level 7.
+//!   it. A timer ends such a wait only after a fault, or on an overloaded link.
 //! - A body is deleted a minute after no recipient needs it any more. Its message is then *completed*. A follower that
 //!   is further behind learns this from a peer, and does not need the body.
 //! - The body of a refused message is deleted in the same way, after a `Cancel`.

@@ -23,8 +23,7 @@ use super::{Bodies, storage};
 /// `limits.connections_max` limits their number. A lower limit here would fail senders that the peer has admitted.
 const BUFFERING_MAX: usize = 256;
 
-/// An unfinished body without new data for this long is dropped. A peer up to feature level 7 withdraws a body
-/// without saying so. This is longer than a sender of mail may be silent.
+/// An unfinished body without new data for this long is dropped. This is longer than a sender of mail may be silent.
 const OPEN_SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct Receiver {
@@ -32,8 +31,7 @@ pub(super) struct Receiver {
     token: u64,
     lane: wire::BodyLane,
     open: BTreeMap<MessageId, Open>,
-    /// The progress of a stream that says when it withdraws a body. Such a stream brings all its open bodies in turn, so
-    /// each piece counts for all of them.
+    /// The progress of a lane. It brings all its open bodies in turn, so each piece counts for all of them.
     shared_progress: Option<Progress>,
 }
 
@@ -74,7 +72,7 @@ impl Receiver {
     pub(super) fn of_lane(bodies: Bodies, lane: wire::BodyLane) -> Self {
         let mut receiver = Self::new(bodies);
         receiver.lane = lane;
-        receiver.shared_progress = (lane != wire::BodyLane::Unspecified).then(Progress::now);
+        receiver.shared_progress = Some(Progress::now());
         receiver
     }
 

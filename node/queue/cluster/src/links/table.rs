@@ -1,8 +1,7 @@
 //! The connectivity matrix of the cluster: which nodes reach each other, and so which can lead.
 //!
 //! A link leads from the node that calls to the one that answers. Two nodes *talk* if both links work: entries go one
-//! way, proposals the other, and bodies both. A node up to feature level 7 reports no row of broken links, and the
-//! links from it count as good.
+//! way, proposals the other, and bodies both.
 
 use std::collections::{BTreeMap, BTreeSet};
 

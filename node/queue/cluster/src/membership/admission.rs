@@ -51,7 +51,7 @@ pub(crate) async fn admit(
     // If this node is not ready, the new node asks another one. Its invitation is still valid.
     known(replica)?;
     let level = replica.level();
-    let theirs = request.level.max(1);
+    let theirs = request.level;
     if theirs < level {
         return Err(Status::failed_precondition(format!(
             "the node's version of Holdfast supports feature levels up to {theirs}, and this cluster uses level \
@@ -250,7 +250,7 @@ async fn check_smtp_name(replica: &Replica, member: &Member) -> Result<(), Statu
 /// A node with shorter timers than its leader's begins elections while the leader is healthy.
 fn check_profile(replica: &Replica, name: &str, theirs: &str) -> Result<(), Status> {
     let ours = replica.0.profile.word();
-    if theirs.is_empty() || theirs == ours {
+    if theirs == ours {
         return Ok(());
     }
     Err(refusal(Advised::new(

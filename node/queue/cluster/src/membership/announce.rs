@@ -4,15 +4,12 @@
 //! its new names and addresses to each member, which keeps them in memory. A member passes a new address on, because
 //! the node might not find another one that has moved too. Then the node changes the ledger (`ChangeMember`), and the
 //! leader changes the address in the Raft membership. The node repeats this until both are done.
-//!
-//! Below feature level 5 the ledger has no such command. Then the node repeats the announcement for as long as it
-//! runs, and its log says what to do.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::{Command, Member, Reply, level};
+use holdfast_ledger::{Command, Member, Reply};
 use holdfast_mail::{Advised, mutant};
 use holdfast_system::spawn;
 use openraft::ChangeMembers;
@@ -181,8 +178,7 @@ fn changes(known: &Member, now: &Member) -> Vec<String> {
         .collect()
 }
 
-/// Announces `member` to the other nodes. They use only the address if another node has sent it, or if their version
-/// does not support changed members.
+/// Announces `member` to the other nodes. They use only the address if another node has sent it.
 async fn announce(replica: &Replica, member: &Member) {
     let others: Vec<u64> = replica.0.members.borrow().keys().copied().collect();
     let notify = |node| async move {
@@ -206,13 +202,6 @@ async fn change_ledger(replica: &Replica, me: &Member) -> Result<(), Advised> {
             "this node cannot reach a quorum",
             "bring the others back; where several nodes have moved, start them with their old addresses, and then \
              move one node at a time",
-        ));
-    }
-    if replica.level() < level::MEMBERS_CHANGE {
-        return Err(Advised::new(
-            "nodes of an older version cannot read this change, and still show customers the old values",
-            "keep the old name and address in the DNS; upgrade every node; then: holdfast cluster finalize-upgrade. \
-             After that, this node updates the cluster automatically",
         ));
     }
     // Checked here too, because a refused command also takes space in the log.

@@ -20,8 +20,8 @@ use holdfast_mail::{NodeId, mutant};
 use crate::links::{BrokenLink, best_group, faulty_links};
 use crate::{NodeReport, RaftMember, Replica};
 
-/// A node that lacks more entries is behind, whatever it says. Nodes up to level 6 measure no time, and neither does a
-/// node that has just started or hears no leader.
+/// A node that lacks more entries is behind, whatever it says. A node that has just started or hears no
+/// leader measures no time.
 pub const ENTRIES_BEHIND_MAX: u64 = 1000;
 
 /// This many entries are fetched within a moment. While mail arrives, a follower is never completely up to date.
@@ -149,7 +149,6 @@ impl Fitness {
                 let mut fitness =
                     Self::answering(it.disk_low, it.behind_ms > 0 || is_far, it.retiring);
                 fitness.is_cut_off = it.cut_off;
-                // Nodes up to level 8 have no self-test.
                 let open = it
                     .self_test
                     .iter()
@@ -332,7 +331,7 @@ pub(crate) mod tests {
             NodeReport {
                 member,
                 status: status.ok_or_else(|| "no answer".to_owned()),
-                links: (!["silent", "old"].contains(&word)).then(|| wire::LinkRow {
+                links: (word != "silent").then(|| wire::LinkRow {
                     node: id,
                     ..wire::LinkRow::default()
                 }),
@@ -364,7 +363,6 @@ pub(crate) mod tests {
         }
         for (nodes, broken, now, if_n1_stops) in [
             ("well well well", "", "123", "123"),
-            ("well old old", "", "123", "123"),
             ("well well well", "2>3", "12", "12"),
             ("well low well", "2>3", "13", "13"),
             ("well well well", "3>1", "12", "123"),

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, query};
-use holdfast_mail::{Advised, NodeId, Timestamp, released};
+use holdfast_mail::{Advised, NodeId, Timestamp, own_sentences};
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::{authority, grpc};
 use holdfast_system::random;
@@ -123,7 +123,7 @@ pub fn redeem<'a>(
             wan_profile: profile.word().into(),
         };
         let mut failures = Vec::new();
-        let advice = |status: &tonic::Status| released::advised(status.message());
+        let advice = |status: &tonic::Status| own_sentences::advised(status.message());
         let mut in_doubt = false;
         let mut busy_reason = None;
         let ask_again_until = Instant::now() + BUSY_RETRY_TIME_MAX;

@@ -1,5 +1,5 @@
-//! The feature level that this process supports. One binary can act as an older version, to test how two versions
-//! run together.
+//! The feature level that this process supports. One binary can act as the previous release, to test how two
+//! versions run together.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -9,7 +9,7 @@ use holdfast_storage::View;
 /// The pretended level. Zero: the real one.
 static PRETENDED: AtomicU32 = AtomicU32::new(0);
 
-/// Makes this process act like an older version that supports only `level`. Only test clusters use this.
+/// Makes this process act like a version that supports only `level`. Only test clusters use this.
 pub fn pretend(level: u32) {
     with_pretended(|pretended| pretended.store(level, Ordering::Relaxed));
 }

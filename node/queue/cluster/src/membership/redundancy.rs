@@ -1,8 +1,7 @@
 //! A lower bound for the number of good copies of every message, from the reports of the nodes.
 //!
 //! A node that is not current counts only as a part of the quorum. A node that has not checked its bodies yet, or lacks
-//! more than its report names, may lack any body. So the result is never too high. Nodes up to level 5 do not check,
-//! and count as complete.
+//! more than its report names, may lack any body. So the result is never too high.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
-use holdfast_mail::{Advised, NodeId, released};
+use holdfast_mail::{Advised, NodeId, own_sentences};
 use tokio::time::{Instant, timeout_at};
 
 use super::leadership::hand_over_here;
@@ -171,12 +171,7 @@ async fn ask(replica: &Replica, step: Step, target: u64) -> Result<(), NotDone> 
     match reply.map(tonic::Response::into_inner) {
         Ok(reply) => outcome(reply),
         Err(status) if status.code() == tonic::Code::PermissionDenied => {
-            Err(NotDone::Refused(released::advised(status.message())))
-        }
-        Err(status) if status.code() == tonic::Code::Unimplemented => {
-            Err(NotDone::refused(format!(
-                "node {target} leads and runs an older version that cannot do this; nothing was changed. Upgrade it first"
-            )))
+            Err(NotDone::Refused(own_sentences::advised(status.message())))
         }
         Err(status) => Err(NotDone::NoAnswer(format!(
             "node {target}: {}",
@@ -191,8 +186,8 @@ fn outcome(reply: wire::MembershipReply) -> Result<(), NotDone> {
         (true, true) => Err(NotDone::NoAnswer(reply.refused)),
         (true, false) => Err(NotDone::AskLeader(leader)),
         (false, _) if reply.refused.is_empty() => Ok(()),
-        (false, true) => Err(NotDone::InDoubt(released::advised(&reply.refused))),
-        (false, false) => Err(NotDone::Refused(released::advised(&reply.refused))),
+        (false, true) => Err(NotDone::InDoubt(own_sentences::advised(&reply.refused))),
+        (false, false) => Err(NotDone::Refused(own_sentences::advised(&reply.refused))),
     }
 }
 
@@ -211,7 +206,6 @@ pub(crate) fn reply(outcome: Result<(), NotDone>) -> wire::MembershipReply {
             reply.in_doubt = true;
         }
         Err(NotDone::NotAsked(_)) => reply.not_leader = true,
-        // Versions that do not know `in_doubt` here look for the leader again too.
         Err(NotDone::NoAnswer(why)) => {
             reply.refused = why;
             reply.not_leader = true;

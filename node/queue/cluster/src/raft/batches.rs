@@ -124,7 +124,7 @@ fn commands_of(batch: &[Waiting]) -> Vec<Bytes> {
 
 /// The result of one attempt to propose a batch.
 enum Try {
-    /// The replies, and the index of the entry. A leader up to feature level 6 sends 0 as the index.
+    /// The replies, and the index of the entry.
     Done(Vec<Reply>, u64),
     /// The batch was not proposed, so it has entered no log. The text says why.
     Not(String),

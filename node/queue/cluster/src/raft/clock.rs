@@ -38,11 +38,8 @@ struct Reports {
 }
 
 impl Clock {
-    /// Records the time of a node's clock. Zero comes from an old version that does not report its time.
+    /// Records the time of a node's clock.
     pub(crate) fn record(&self, node: u64, theirs: Timestamp) {
-        if theirs.0 == 0 {
-            return;
-        }
         let mut reports = self.reports.lock();
         reports.clocks.insert(node, (theirs, Instant::now()));
     }

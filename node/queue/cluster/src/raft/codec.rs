@@ -91,27 +91,18 @@ pub(crate) fn vote_request_to_wire(rpc: &VoteRequest<Types>) -> wire::VoteReques
     wire::VoteRequest {
         vote: Some(vote_to_wire(&rpc.vote)),
         last: rpc.last_log_id.as_ref().map(log_id_to_wire),
+        // 0.6.0 reads this flag.
         leadership_transfer: rpc.leadership_transfer_from.is_some(),
         transfer_from: rpc.leadership_transfer_from.as_ref().map(vote_to_wire),
         ..wire::VoteRequest::default()
     }
 }
 
-/// A request for the vote of a node whose own vote is `own`.
-///
-/// A node up to level 6 says that a leader has asked it to take over, but not which. That leader had the term before
-/// the candidate's, so the request overrides the lease of that leader only.
-pub(crate) fn vote_request(
-    from: &wire::VoteRequest,
-    own: Vote,
-) -> Result<VoteRequest<Types>, Undecodable> {
-    let asked = some_vote(from.vote.as_ref())?;
-    let is_next_term = asked.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
-    let unnamed = (from.leadership_transfer && is_next_term).then_some(own);
+pub(crate) fn vote_request(from: &wire::VoteRequest) -> Result<VoteRequest<Types>, Undecodable> {
     Ok(VoteRequest {
-        vote: asked,
+        vote: some_vote(from.vote.as_ref())?,
         last_log_id: from.last.as_ref().map(log_id),
-        leadership_transfer_from: from.transfer_from.as_ref().map(vote).or(unnamed),
+        leadership_transfer_from: from.transfer_from.as_ref().map(vote),
     })
 }
 
@@ -280,23 +271,14 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_is_known_as_one_in_both_versions() {
-        let (leader, later_leader) = (Vote::new_committed(4, 1), Vote::new_committed(5, 3));
-        let mut rpc = VoteRequest::new(Vote::new(5, 2), None);
-        let election = vote_request_to_wire(&rpc);
-        assert!(!election.leadership_transfer);
-        assert_eq!(vote_request(&election, leader).unwrap(), rpc);
-
-        rpc.leadership_transfer_from = Some(leader);
-        let mut transfer = vote_request_to_wire(&rpc);
-        assert!(transfer.leadership_transfer, "an old voter reads only this");
-        assert_eq!(vote_request(&transfer, later_leader).unwrap(), rpc);
-
-        // An old candidate names no leader.
-        transfer.transfer_from = None;
-        assert_eq!(vote_request(&transfer, leader).unwrap(), rpc);
-        let late = vote_request(&transfer, later_leader).unwrap();
-        assert_eq!(late.leadership_transfer_from, None);
+    fn a_request_for_a_vote_is_read_back_as_written() {
+        for leader in [None, Some(Vote::new_committed(4, 1))] {
+            let mut rpc = VoteRequest::new(Vote::new(5, 2), None);
+            rpc.leadership_transfer_from = leader;
+            let request = vote_request_to_wire(&rpc);
+            assert_eq!(request.leadership_transfer, leader.is_some());
+            assert_eq!(vote_request(&request).unwrap(), rpc);
+        }
     }
 
     #[test]

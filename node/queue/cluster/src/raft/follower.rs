@@ -206,6 +206,7 @@ fn reply(replica: &Inner, pending: &Pending, result: AppendResult<Types>) -> wir
         clock_ms: clock::now().0,
         disk_low: replica.disk_space.is_low(),
         room: replica.disk_space.own_room(),
+        // A leader of 0.6.0 reads `applied` and `takes_streams`.
         applied: pending.applied,
         takes_streams: true,
         hint: hint.as_ref().map(codec::hint_to_wire),

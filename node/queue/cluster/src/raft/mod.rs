@@ -9,7 +9,6 @@ pub(crate) mod codec;
 pub(crate) mod divergence;
 pub(crate) mod follower;
 pub(crate) mod leader_contact;
-mod log_search;
 pub(crate) mod log_storage;
 pub(crate) mod network;
 mod pipeline;

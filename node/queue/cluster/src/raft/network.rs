@@ -1,8 +1,7 @@
 //! Sends openraft's calls to other nodes over gRPC.
 //!
-//! Entries go to a follower one request at a time until the end of its log is found, and it has stored a request and
-//! said that it supports `AppendStream`. Then they are pipelined until something fails. Heartbeats are always single
-//! requests.
+//! Entries go to a follower one request at a time until it has stored one. Then they are pipelined until something
+//! fails. Heartbeats are always single requests.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -23,7 +22,6 @@ use openraft::raft::{
 };
 use tonic::{Code, Request, Response, Status};
 
-use super::log_search::LogSearch;
 use super::pipeline::{self, Results};
 use super::stall::Stall;
 use super::{codec, divergence};
@@ -55,10 +53,9 @@ pub(crate) struct Connection {
     target: u64,
     name: String,
     purpose: Purpose,
-    search: LogSearch,
     /// The last entry that the follower has acknowledged.
     stored: Option<u64>,
-    /// The last request was a success, and the follower supports `AppendStream`.
+    /// The last request was a success.
     may_stream: bool,
 }
 
@@ -87,7 +84,6 @@ impl Network {
             target,
             name: raft_node.name.clone(),
             purpose,
-            search: LogSearch::default(),
             stored: None,
             may_stream: false,
         }
@@ -138,8 +134,7 @@ impl Connection {
     }
 
     pub(super) fn is_pipelined(&self) -> bool {
-        let is_in_step = self.may_stream && self.search == LogSearch::Over;
-        is_in_step && self.purpose == Purpose::Log && !mutant("appends-are-not-pipelined")
+        self.may_stream && self.purpose == Purpose::Log && !mutant("appends-are-not-pipelined")
     }
 
     pub(super) fn request(&self, rpc: &AppendEntriesRequest<Types>) -> wire::AppendRequest {
@@ -165,17 +160,11 @@ impl Connection {
         heartbeat_time_max: Duration,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         self.may_send().map_err(|status| self.failed(&status))?;
-        // The follower has lost entries, so its earlier report is no longer true. The connection for heartbeats may
-        // have noticed that first.
-        let incidents = &self.network.incidents;
-        if incidents.has(wire::IncidentKind::NodeSetBack, self.target) {
-            self.search = LogSearch::Over;
-        }
         let span = Span::from_request(&rpc);
-        let limit = match rpc.entries.last() {
-            Some(last) if self.search.has(last.log_id.index) => return Ok(Ok(span.last)),
-            Some(_) => APPEND_TIME_MAX,
-            None => heartbeat_time_max,
+        let limit = if rpc.entries.is_empty() {
+            heartbeat_time_max
+        } else {
+            APPEND_TIME_MAX
         };
         let request = self.request(&rpc);
         let mut client = self.client()?;
@@ -199,18 +188,14 @@ impl Connection {
             room: reply.room,
         };
         self.network.disk_space.record(self.target, disk);
-        self.may_stream = reply.takes_streams && matches!(reply.outcome, Some(Outcome::Success(_)));
+        self.may_stream = matches!(reply.outcome, Some(Outcome::Success(_)));
         let stored = match (reply.outcome, span.prev) {
-            (Some(Outcome::Success(_)), _) => {
-                self.search.accepted(reply.applied);
-                span.last
-            }
+            (Some(Outcome::Success(_)), _) => span.last,
             (Some(Outcome::Partial(id)), _) => {
                 (id != wire::LogId::default()).then(|| codec::log_id(&id))
             }
             (Some(Outcome::Conflict(_)), Some(prev)) => {
                 self.handle_conflict(prev.index, reply.hint.as_ref());
-                self.search.conflicted(reply.hint.is_some());
                 let hint = reply.hint.as_ref().map(codec::hint);
                 return Ok(Err(AppendError::Conflict { log_id: prev, hint }));
             }

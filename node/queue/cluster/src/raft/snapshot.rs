@@ -35,9 +35,6 @@ const PIECE_BYTES: usize = 1 << 20;
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// Durably deletes the snapshot files in a data directory.
-///
-/// Older versions keep a file, and take it for the state at which their log begins. So that file must be gone before
-/// this version purges the log. Without the file, they make a new one when they start.
 pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(data_dir.join(FOLDER)) {
         Ok(()) => File::open(data_dir)?.sync_all(),
@@ -307,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn no_file_stays_in_the_folder_neither_an_older_versions_nor_an_arriving_one() {
+    fn no_file_stays_in_the_folder_neither_a_leftover_nor_an_arriving_one() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join(FOLDER);
         std::fs::create_dir(&folder).unwrap();

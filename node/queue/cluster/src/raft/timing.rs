@@ -1,13 +1,12 @@
 //! Raft's timers, set together by the distance between the nodes.
 //!
-//! The time-out of a heartbeat is its interval. So the interval must be longer than a round trip. A follower up to
-//! level 6 also waits for its disk before it answers. An election must begin only after several missed heartbeats.
+//! The time-out of a heartbeat is its interval. So the interval must be longer than a round trip. An election must
+//! begin only after several missed heartbeats.
 //!
 //! After the leader is lost, a follower waits for the longest time-out, and then for a random time between the shortest
 //! and the longest. Then some round trips follow: a pre-vote, a vote, the leader's first entry, and the proposals that
-//! have waited. If the follower's log is shorter, finding its end costs one more round trip, or up to three without a
-//! hint (`log_search.rs`). No node accepts mail meanwhile. The connections for these requests are open before
-//! (`links/probe.rs`).
+//! have waited. If the follower's log is shorter, finding its end costs one more round trip. No node accepts mail
+//! meanwhile. The connections for these requests are open before (`links/probe.rs`).
 //!
 //! A node counts its own start as a heartbeat of its last leader, because it may have received one just before.
 

@@ -274,8 +274,7 @@ impl wire::raft_server::Raft for Service {
         self.sender(&request, |it| &it.envelope).await?;
         self.takes_part()?;
         let request = request.into_inner();
-        let own = self.replica.raft.metrics().borrow_watched().vote;
-        let rpc = codec::vote_request(&request, own).map_err(broken)?;
+        let rpc = codec::vote_request(&request).map_err(broken)?;
         let response = if request.pre_vote {
             self.replica.raft.pre_vote(rpc).await
         } else {

@@ -73,7 +73,7 @@ impl Incidents {
         self.listed.lock().insert((kind, node), (text, until));
     }
 
-    pub(crate) fn has(&self, kind: IncidentKind, node: u64) -> bool {
+    fn has(&self, kind: IncidentKind, node: u64) -> bool {
         let listed = self.listed.lock();
         (listed.get(&(kind, node))).is_some_and(|(_, until)| Instant::now() < *until)
     }

@@ -1,8 +1,7 @@
 //! Detects replicas that differ, by comparing hashes of their states.
 //!
 //! The leader writes a blank entry within its term. Each node hashes its state after that entry, in the background, and
-//! reports the hash. Older versions apply the entry and report nothing. A difference stops no node: the hashes do not
-//! say which state is right.
+//! reports the hash. A difference stops no node: the hashes do not say which state is right.
 
 use std::time::Duration;
 
@@ -83,7 +82,7 @@ async fn ask_for_hashes(replica: &Replica) {
 /// A node that has started has no hash, and may have another disk now. So it is compared soon.
 fn is_due(reports: &[NodeReport]) -> bool {
     let answers = reports.iter().filter_map(|it| it.status.as_ref().ok());
-    let able = answers.filter(|it| it.process != 0 && !it.cut_off && it.behind_ms == 0);
+    let able = answers.filter(|it| !it.cut_off && it.behind_ms == 0);
     let recent = |status: &wire::MemberStatus| {
         let state = status.state.as_ref()?;
         (state.age_seconds < COMPARE_EVERY.as_secs()).then_some(state.index)
@@ -129,8 +128,7 @@ mod tests {
         for (report, word) in reports.iter_mut().zip(nodes.split(' ')) {
             let (hash, special) = word.split_once('-').unwrap_or((word, ""));
             let status = report.status.as_mut().unwrap();
-            status.process = u32::from(word != "old");
-            status.level = 8 + u32::from(special == "newer");
+            status.level = 10 + u32::from(special == "newer");
             status.state = (hash.len() == 1).then(|| wire::StateDigest {
                 index: 50 - u64::from(special == "earlier"),
                 hash: hash.to_owned().into(),
@@ -145,12 +143,12 @@ mod tests {
         for (nodes, odd, due) in [
             ("a a a", &[][..], false),
             ("a b a", &[2], false),
-            ("a b old", &[1, 2], false),
+            ("a b behind", &[1, 2], false),
             ("a a b-newer", &[], false),
             ("a a b-earlier", &[], true),
             ("a a started", &[], true),
             ("a-yesterday a a", &[], true),
-            ("started old old", &[], false),
+            ("started behind behind", &[], false),
         ] {
             let reports = hashed(nodes);
             let named = Vec::from_iter(differences(&reports).iter().map(|it| it.node));

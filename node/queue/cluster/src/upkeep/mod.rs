@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::customers::allowance;
-use holdfast_ledger::{Command, Effect, KvError, Reply, level, query};
+use holdfast_ledger::{Command, Effect, KvError, Reply, query};
 use holdfast_mail::MessageId;
 use holdfast_storage::Disk;
 use holdfast_system::spawn;
@@ -202,7 +202,7 @@ async fn evict(replica: Replica) {
 /// The command that makes room on this node's disk. `None`: nothing may be evicted.
 ///
 /// An eviction deletes content on all nodes. So a minority of tight disks never evicts undelivered mail whose sender
-/// was not notified. Below feature level 8 no command spares that mail, and a minority evicts nothing.
+/// was not notified.
 async fn eviction(replica: &Replica) -> Result<Option<Command>, KvError> {
     // A node that catches up would ask for too much. A full one cannot catch up before there is room.
     let is_behind = !replica.is_current() && !replica.0.disk_space.is_full();
@@ -216,7 +216,7 @@ async fn eviction(replica: &Replica) -> Result<Option<Command>, KvError> {
     if !is_minority {
         return Ok(Some(Command::GiveWay { content_bytes }));
     }
-    let may_evict = replica.level() >= level::EVICTED_COPIES && query::can_evict_copies(&view)?;
+    let may_evict = query::can_evict_copies(&view)?;
     Ok(may_evict.then_some(Command::EvictCopies { content_bytes }))
 }
 
@@ -231,8 +231,7 @@ async fn is_tight_minority(replica: &Replica) -> bool {
     let answers = voters
         .iter()
         .filter_map(|report| report.status.as_ref().ok());
-    // An older version says only whether it is low.
-    let tight = answers.filter(|status| status.disk_tight || status.disk_low);
+    let tight = answers.filter(|status| status.disk_tight);
     2 * tight.count() < voters.len()
 }
 

@@ -172,7 +172,6 @@ mod tests {
             ("well well well", "2>1 3>1 2>3", None),
             ("well well silent", "1>3", None),
             ("well silent silent", "1>2 1>3", None),
-            ("well old old", "1>2 1>3", None),
             (
                 "well well well silent silent",
                 "1>3 1>4 1>5 2>4 2>5 3>4 3>5",
