@@ -45,6 +45,9 @@ pub(crate) use sender::letter::{ANSWER, FULL, PRIVATE};
 pub use sender::{Load, Session, Unfinished};
 pub use world::{apart, have_address, in_its_own_world};
 
+/// The feature level of the previous release.
+pub const PREVIOUS_LEVEL: u32 = 10;
+
 /// A port that is free now.
 pub fn free_port() -> u16 {
     ports::free(1)

@@ -21,7 +21,10 @@ use super::primary::{Behaviour, Primary, SENDERS};
 use super::sandbox::{Sandbox, binary, lacks};
 use super::sender::{Load, Session};
 use super::watch::{Watch, look};
-use super::{is_alone, wait_for, wait_for_many, wait_while_moving, wait_without_failing, within};
+use super::{
+    PREVIOUS_LEVEL, is_alone, wait_for, wait_for_many, wait_while_moving, wait_without_failing,
+    within,
+};
 use crate::books::Books;
 use crate::figures::Figures;
 use crate::history::{Event, Fault, Recorder};
@@ -97,15 +100,14 @@ impl Run {
         Self::in_network(&binary(), count, network, Size::ORDINARY)
     }
 
-    /// Starts `count` nodes of an older feature level, which can be upgraded, over such links.
-    pub fn over_relays_of_level(count: u8, wan_profile: &'static str, level: u32) -> Self {
+    /// Starts `count` nodes of the previous feature level, which can be upgraded, over such links.
+    pub fn before_an_upgrade(count: u8, wan_profile: &'static str) -> Self {
         let mut network = Network::with_relays(count, wan_profile, seed());
-        network.set_level(Some(level));
+        network.set_level(Some(PREVIOUS_LEVEL));
         let mut run = Self::in_network(&binary(), count, network, Size::ORDINARY);
         if let Some(network) = &mut run.network {
             network.set_level(None);
         }
-        run.recorder.record(Event::Upgrading);
         run
     }
 
@@ -232,15 +234,6 @@ impl Run {
         });
     }
 
-    /// Sends one message after the other to one node, for this long. The usual senders go to the next node after a 451.
-    pub fn keep_sending_to(&self, node: &str, time: Duration) {
-        let begun = Instant::now();
-        while begun.elapsed() < time {
-            self.send_to(node);
-            thread::sleep(Duration::from_millis(100));
-        }
-    }
-
     /// Sends a message of many packets, and returns the code of the answer.
     fn send_to(&self, node: &str) -> Option<u16> {
         let mut letter = self.load.letter();
@@ -339,8 +332,10 @@ impl Run {
     /// Limits the time for which a domain's mail is queued, minutes.
     pub fn hold_for_minutes(&self, domain: &'static str, minutes: u32) {
         let time = format!("{minutes}m");
-        self.sandbox
-            .set_up("n1", &["domain", "set", domain, "--hold", &time, "--yes"]);
+        self.sandbox.set_up(
+            "n1",
+            &["domain", "set", domain, "--lifetime", &time, "--yes"],
+        );
         self.recorder.record(Event::Hold {
             domain: domain.to_owned(),
             seconds: f64::from(minutes) * 60.0,

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::{AttemptId, Event, History, Stage, domain_of};
-use crate::books::{Act, Books, Row, Sender, State};
+use crate::books::{Act, Books, Row, State};
 
 pub const DAY: f64 = 86_400.0;
 const LIFETIME_DEFAULT: f64 = 5.0 * DAY;
@@ -126,11 +126,6 @@ impl History {
         Lifetimes(lifetimes)
     }
 
-    /// Since when the cluster has the newest feature level, and so makes all promises.
-    pub fn finalized(&self) -> f64 {
-        super::waits::finalized(self.dated())
-    }
-
     /// The recipients of all attempts.
     pub fn courses(&self) -> Courses<'_> {
         let mut courses = Courses::new();
@@ -240,43 +235,14 @@ impl History {
         courses
     }
 
-    /// The recipients that may have ended before the upgrade was finalized, without a notice. An older feature level
-    /// lists no finished mail, and notifies only authenticated senders.
-    pub fn ended_by_older_rules<'a>(&self, courses: &Courses<'a>) -> HashSet<(AttemptId, &'a str)> {
-        let finalized = self.finalized();
-        let lifetimes = self.lifetimes();
-        let has_ended = |to: &str, course: &Course<'_>| {
-            let is_silent = Sender::from_envelope(course.reverse_path) != Sender::Authenticated;
-            let has_failed = course.is_refused || lifetimes.earliest_end(to, course) <= finalized;
-            let is_gone = |act, after| course.acted(act).is_some_and(|at| at + after <= finalized);
-            course.begun < finalized
-                && course.rows.iter().all(|(at, ..)| *at < finalized)
-                && (is_silent && has_failed
-                    || is_gone(Act::Discard, 0.0)
-                    || is_gone(Act::Delete, DAY))
-        };
-        // Without a reading after the upgrade, it is unknown what was still there.
-        let is_read =
-            |(at, event): (f64, &Event)| at >= finalized && matches!(event, Event::Read(_));
-        if !self.dated().any(is_read) {
-            return HashSet::new();
-        }
-        let ended = courses
-            .iter()
-            .filter(|((_, to), course)| has_ended(to, course));
-        ended.map(|(key, _)| *key).collect()
-    }
-
     /// The recipients that ended without a delivery. The rule
     /// [`books_do_not_balance`](crate::invariants::reporting::books_do_not_balance) judges whether that was right.
     pub fn failed(&self) -> HashSet<(AttemptId, &str)> {
         let courses = self.courses();
-        let mut failed = self.ended_by_older_rules(&courses);
-        let visibly = courses
+        let failed = courses
             .iter()
             .filter(|(_, course)| course.has_failed_visibly());
-        failed.extend(visibly.map(|(key, _)| *key));
-        failed
+        failed.map(|(key, _)| *key).collect()
     }
 
     /// The attempts that a primary may have got from the session of their sender.

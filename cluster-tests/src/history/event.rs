@@ -401,9 +401,6 @@ pub enum Event {
     },
     /// A person has read the cluster's books.
     Read(Books),
-    /// The cluster uses an older feature level, until [`Self::Finalized`].
-    Upgrading,
-    Finalized,
     /// An explanation for people who read the record, such as a kill or a restart.
     Note {
         text: String,

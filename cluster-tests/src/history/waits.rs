@@ -68,17 +68,4 @@ impl History {
         }
         waits
     }
-
-    /// Since when the cluster makes all promises, by the time of the record. See [`Self::finalized`].
-    pub fn promises_from(&self) -> f64 {
-        finalized(self.timed())
-    }
-}
-
-pub(super) fn finalized<'a>(events: impl Iterator<Item = (f64, &'a Event)>) -> f64 {
-    events.fold(f64::NEG_INFINITY, |since, (at, event)| match event {
-        Event::Upgrading => f64::INFINITY,
-        Event::Finalized => at,
-        _ => since,
-    })
 }

@@ -30,9 +30,6 @@
 //! | [`repeat_not_recognised`] | one of your nodes died, and I got the mail from two |
 //! | [`too_many_duplicates`] | one crash, and hundreds of messages came twice |
 //! | [`duplicates`] | the mail came twice |
-//!
-//! In a test with an upgrade, these count only from `finalize-upgrade` on: order, repeats, the limit on duplicates,
-//! obeyed commands, mail that waits for a node, and the list of finished mail.
 
 pub mod acceptance;
 pub mod delivery;

@@ -145,7 +145,7 @@ pub(super) fn sign_in_at(node: &Node) -> Web {
     Web::new(node.portal.expect("a portal")).sign_in(NAME, PASSWORD)
 }
 
-/// Turns on reading, and opens these messages. Some may be delivered by then, and an older version shows none.
+/// Turns on reading, and opens these messages. Some may be delivered by then.
 pub(super) fn read<'a>(desk: &Desk, domain: &str, rows: impl Iterator<Item = &'a Row> + Clone) {
     insist(desk, "reading", |web| {
         let web = try_sign_in(web)?;

@@ -18,10 +18,8 @@ use crate::story::Web;
 const REVIEW_TIME: Duration = Duration::from_secs(6);
 /// The time until a person notices a wrong list of recipients.
 const UNNOTICED: Duration = Duration::from_secs(2);
-/// The feature level from which every customer has bounds, and inboxes have lasting links.
-const BOUNDS_LEVEL: u64 = 7;
-/// The feature level from which links are mailed by themselves.
-const PEOPLE_LEVEL: u64 = 8;
+/// The feature level from which people confirm their private addresses.
+const CONFIRMATIONS_LEVEL: u64 = 11;
 /// The rows that a person acts on in one deed.
 const ROWS: usize = 2;
 
@@ -128,7 +126,6 @@ impl Office {
                     .filter(|row| row.status == State::Queued && row.domain == LISTED);
                 read(&self.desk, LISTED, queued.take(ROWS));
             }
-            Deed::Answer if self.desk.must(&["status"])["level"].as_u64() < Some(BOUNDS_LEVEL) => {}
             Deed::Answer => answers::write(&self.desk),
             Deed::Bounce => self.command("bounce", &self.choose(Act::Bounce, State::Refused)),
             Deed::Discard => self.command("discard", &self.choose(Act::Discard, State::Refused)),
@@ -141,20 +138,15 @@ impl Office {
             Deed::DayPasses => self.pass(25 * HOUR),
             Deed::Erase => drop(self.desk.ask(&["domain", "erase", FORMER, "--yes"])),
             Deed::Suspend => {
-                if self.desk.ask(&["domain", "suspend", LISTED]).is_some() {
-                    self.outlast_without_expiry();
-                    self.desk.must(&["domain", "resume", LISTED]);
-                }
+                self.desk.must(&["domain", "suspend", LISTED]);
+                self.outlast_without_expiry();
+                self.desk.must(&["domain", "resume", LISTED]);
             }
             Deed::Pause => {
-                if self.desk.pause(LISTED) {
-                    self.outlast_without_expiry();
-                    self.desk.end_pause(LISTED);
-                }
+                self.desk.pause(LISTED);
+                self.outlast_without_expiry();
+                self.desk.end_pause(LISTED);
             }
-            // An older version dies of it.
-            Deed::BadNeighbour
-                if self.desk.must(&["status"])["level"].as_u64() < Some(BOUNDS_LEVEL) => {}
             Deed::BadNeighbour => {
                 let neighbour = self
                     .neighbour
@@ -162,7 +154,7 @@ impl Office {
                 neighbour.ask_for_too_much(&self.desk);
             }
             Deed::PeopleLeave
-                if self.desk.must(&["status"])["level"].as_u64() < Some(PEOPLE_LEVEL) => {}
+                if self.desk.must(&["status"])["level"].as_u64() < Some(CONFIRMATIONS_LEVEL) => {}
             Deed::PeopleLeave => {
                 let staff = Staff::change_before_an_outage(&self.desk, self.staffs.len());
                 self.staffs.push(staff);
@@ -187,12 +179,11 @@ impl Office {
     }
 
     fn order_senders(&self) {
-        let Some(token) = &self.billing else { return };
         for sender in [Sender::Authenticated, Sender::Shaky, Sender::Unknown] {
             let order =
                 json!({"name": sender.domain(), "reference": "1", "primary": "mail.stranger.test"});
             wait_for("an order", || {
-                let billing = Web::new(self.desk.next_node().portal?).with_token(token);
+                let billing = Web::new(self.desk.next_node().portal?).with_token(&self.billing);
                 let placed = billing.try_send(
                     "POST",
                     "/api/v1/operator/domains",
@@ -237,7 +228,7 @@ impl Office {
         rows
     }
 
-    /// Acts on the newest message that has only full mailboxes in a domain. Every version can do that.
+    /// Acts on the newest message that has only full mailboxes in a domain.
     pub fn act_on_a_message(&self, act: Act, verb: &str) {
         let rows = self.look();
         let is_for_one_full_mailbox = |row: &&Row| {

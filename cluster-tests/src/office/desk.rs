@@ -30,8 +30,7 @@ impl Desk {
         &self.nodes[self.turn.fetch_add(1, Ordering::Relaxed) % self.nodes.len()]
     }
 
-    /// The lines of JSON that a command prints. `None`: it is not possible, and the record says why. An older program
-    /// lacks commands, and the rules judge what follows from that.
+    /// The lines of JSON that a command prints. `None`: it is not possible, and the record says why.
     pub fn ask(&self, command: &[&str]) -> Option<Vec<Value>> {
         let ran = insist(command, |command| self.attempt(command));
         let lines = serde_json::Deserializer::from_slice(&ran.stdout).into_iter();
@@ -99,12 +98,11 @@ impl Desk {
             "--deleted",
             "--finished",
         ];
-        let lines = self.ask(&all).or_else(|| self.ask(&all[..2]));
         let row = |line: Value| {
             serde_json::from_value(line.clone()).unwrap_or_else(|why| panic!("{why}: {line}"))
         };
         // The list also has the notices that wait for their delivery.
-        let lines = lines.expect("a list of mail").into_iter();
+        let lines = self.ask(&all).expect("a list of mail").into_iter();
         lines
             .filter(|line| line["status"] != "notification")
             .map(row)

@@ -49,8 +49,6 @@ pub const LISTED: &str = DOMAINS[1];
 /// A customer who has left.
 const FORMER: &str = "former.test";
 const PLAN: &str = "basic";
-/// The feature level from which a cluster has tokens for billing systems.
-const TOKENS_LEVEL: u64 = 6;
 
 /// Beyond its bound, a domain sends 100 bounces an hour to unauthenticated senders.
 const BOUNCE_TURN: Duration = Duration::from_secs(36);
@@ -60,8 +58,8 @@ pub struct Office {
     customer: Customer,
     neighbour: Option<Neighbour>,
     staffs: Vec<Staff>,
-    /// The token of a billing system. `None`: the cluster began at a level without them.
-    billing: Option<String>,
+    /// The token of a billing system.
+    billing: String,
     zone: Zone,
     mx_records: String,
     dns_fails: bool,
@@ -77,8 +75,7 @@ impl Office {
         customer::sign_in_at(node)
     }
 
-    /// Sets the domains up, with commands that every version has. From now on the senders are varied, and the primaries
-    /// picky.
+    /// Sets the domains up. From now on the senders are varied, and the primaries picky.
     pub fn open(run: &Run) -> Self {
         let desk = Desk::new(run.sandbox.nodes().to_vec(), &run.recorder);
         // The next command must not ask a node that has yet to apply this one.
@@ -101,13 +98,11 @@ impl Office {
             &["domain", "add", FORMER, "--primary", "192.0.2.25:25"],
         );
         run.sandbox.set_up("n1", &["domain", "remove", FORMER]);
-        let has_tokens = desk.must(&["status"])["level"].as_u64() >= Some(TOKENS_LEVEL);
-        let token = || {
-            run.sandbox
-                .operator_token("n1", "billing", &["--scope", "domains"])
-        };
+        let billing = run
+            .sandbox
+            .operator_token("n1", "billing", &["--scope", "domains"]);
         let mut office = Self {
-            billing: has_tokens.then(token),
+            billing,
             customer: Customer::sign_up(&desk),
             neighbour: None,
             staffs: Vec::new(),
@@ -136,7 +131,7 @@ impl Office {
         office
     }
 
-    /// From now on one domain passes sessions through, and keeps delivered mail if the program can.
+    /// From now on one domain passes sessions through, and keeps delivered mail.
     pub fn pass_sessions_through(&self) {
         self.desk.recorder.record(Event::PassThrough {
             domain: PASSING.to_owned(),
@@ -151,7 +146,7 @@ impl Office {
             "10s",
         ]);
         self.desk
-            .ask(&["domain", "set", PASSING, "--keep-delivered", "1d"]);
+            .must(&["domain", "set", PASSING, "--keep-delivered", "1d"]);
     }
 
     fn list_recipients(&self) {
@@ -167,7 +162,7 @@ impl Office {
             seconds,
         });
         self.desk
-            .must(&[&command[..], &["--hold", &format!("{hours}h")]].concat());
+            .must(&[&command[..], &["--lifetime", &format!("{hours}h")]].concat());
     }
 
     fn set_dns(&mut self, fails: bool) {

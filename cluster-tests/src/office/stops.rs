@@ -5,10 +5,10 @@ use crate::books::{Act, Row, State};
 use crate::history::{Event, Stop, Stopped};
 
 impl Desk {
-    /// Returns false if the program has no such command.
-    pub fn pause(&self, domain: &str) -> bool {
+    pub fn pause(&self, domain: &str) {
         let command = ["domain", "pause", domain, "--for", "7d"];
-        self.stop(&command, stop(domain, Stopped::Delivery))
+        let is_paused = self.stop(&command, stop(domain, Stopped::Delivery));
+        assert!(is_paused, "{command:?} is not possible");
     }
 
     pub fn end_pause(&self, domain: &str) {

@@ -29,7 +29,7 @@ struct World {
 }
 
 impl World {
-    fn start(nodes: u16, level: &str) -> Self {
+    fn start(nodes: u16) -> Self {
         have_address(SENDERS_SERVER);
         have_address(STRANGER);
         let zone = Zone::new(TTL);
@@ -38,7 +38,7 @@ impl World {
         primary.has_only(&[JOE]);
         notices.come_up();
         let (dns, relay) = (zone.address().to_string(), notices.address().to_string());
-        let options = ["--dns", &dns, "--relay", &relay, "--level", level];
+        let options = ["--dns", &dns, "--relay", &relay];
         let sandbox = Sandbox::start_with(nodes, DOMAIN, primary.address(), &options);
         sandbox.must("n1", &["domain", "set", DOMAIN, "--probation", "none"]);
         Self {
@@ -100,7 +100,7 @@ impl World {
 #[ignore = "needs root"]
 fn an_unproven_address_gets_ten_notices_at_once_and_the_others_as_one() {
     in_its_own_world(|| {
-        let mut world = World::start(1, "6");
+        let mut world = World::start(1);
         // The limit is for each hour of the clock, so the story begins with one.
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -138,7 +138,7 @@ fn an_unproven_address_gets_ten_notices_at_once_and_the_others_as_one() {
 #[ignore = "needs root"]
 fn a_notice_waits_an_hour_for_a_dns_that_fails_and_is_then_sent() {
     in_its_own_world(|| {
-        let mut world = World::start(1, "6");
+        let mut world = World::start(1);
         let id = world.send(STRANGER, "ann@failing.test", TYPO, "waits");
         world.send(SENDERS_SERVER, BOB, TYPO, "goes");
         world.primary.come_up();
@@ -202,7 +202,7 @@ fn each_end_is_traced_and_counted_once(world: &mut World) -> String {
 #[ignore = "needs root"]
 fn a_trace_has_each_end_once_also_if_no_node_has_its_note_and_shows_a_redelivery() {
     in_its_own_world(|| {
-        let mut world = World::start(3, "6");
+        let mut world = World::start(3);
         let dropped = each_end_is_traced_and_counted_once(&mut world);
         for node in world.sandbox.nodes() {
             fs::rename(node.data_dir.join("history"), node.data_dir.join("lost"))
@@ -228,13 +228,5 @@ fn a_trace_has_each_end_once_also_if_no_node_has_its_note_and_shows_a_redelivery
             "completed",
         ];
         assert_eq!(kinds, expected);
-    });
-}
-
-#[test]
-#[ignore = "needs root"]
-fn a_trace_has_each_end_once_before_the_upgrade_is_finalized() {
-    in_its_own_world(|| {
-        each_end_is_traced_and_counted_once(&mut World::start(3, "5"));
     });
 }

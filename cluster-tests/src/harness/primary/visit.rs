@@ -123,9 +123,8 @@ impl Script for Visit {
             self.record_refused(recipient, false);
             (Answer::No, "550 5.1.1 no such user")
         };
-        // Older versions ask with the null sender.
         let sender = mail.sender.as_deref().unwrap_or_default();
-        if sender.is_empty() || sender.starts_with("postmaster@") {
+        if sender.starts_with("postmaster@") {
             let now = self.primary.recorder.now();
             self.questions.push((now, recipient.to_owned(), answer));
         }

@@ -58,7 +58,6 @@ pub fn check(history: &History) -> Verdict {
                 course.is_refused || !course.acts.is_empty() || course.has_failed_visibly()
             })
     };
-    let finalized = history.finalized();
     let unheard = history.limits().room_after;
     let mut repeated: BTreeSet<AttemptId> = BTreeSet::new();
     let mut over_quota: BTreeSet<AttemptId> = BTreeSet::new();
@@ -161,7 +160,7 @@ pub fn check(history: &History) -> Verdict {
                     );
                 for domain in domains_of(&tries, *attempt) {
                     let stored = domains.entry(domain).or_default();
-                    if is_of_content && stored.quota.is_none() && at > finalized {
+                    if is_of_content && stored.quota.is_none() {
                         broken.push(format!(
                             "attempt {}: another's quota cost the copy of {domain}",
                             attempt.0

@@ -13,7 +13,6 @@ use crate::invariants::Verdict;
 const MUCH_MAIL: usize = 1000;
 
 pub fn check(history: &History) -> Verdict {
-    let finalized = history.finalized();
     let passed = history.passed();
     let mut begun: BTreeMap<AttemptId, (f64, usize)> = BTreeMap::new();
     let mut accepted = 0;
@@ -27,7 +26,7 @@ pub fn check(history: &History) -> Verdict {
             Event::Repeated { attempt, .. } => drop(repeated.entry(*attempt).or_default()),
             Event::Replied { attempt, .. } | Event::Closed { attempt, .. } => {
                 let (then, before) = begun.get(attempt).copied().unwrap_or_default();
-                excused.extend((then <= finalized || at - then >= DAY).then_some(*attempt));
+                excused.extend((at - then >= DAY).then_some(*attempt));
                 late.extend((accepted - before >= MUCH_MAIL).then_some(*attempt));
             }
             Event::Named { .. } => accepted += 1,

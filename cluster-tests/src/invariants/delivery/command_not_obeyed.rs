@@ -44,11 +44,10 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
 }
 
 fn bans(history: &History, under_way: f64) -> Vec<Ban<'_>> {
-    let promises_from = history.promises_from();
     let mut bans = Vec::new();
     for (at, event) in history.timed() {
         match event {
-            Event::Commanded(stop) if at > promises_from => bans.push(Ban {
+            Event::Commanded(stop) => bans.push(Ban {
                 stop,
                 from: at + PROMISED + under_way,
                 until: f64::INFINITY,

@@ -12,7 +12,6 @@ use crate::invariants::Verdict;
 
 pub fn check(history: &History) -> Verdict {
     let disturbances = history.disturbances();
-    let finalized = history.promises_from();
     let struck: HashSet<&String> = (history.events.iter())
         .flat_map(|event| match event {
             Event::FaultBegan { nodes, .. } => &nodes[..],
@@ -24,7 +23,7 @@ pub fn check(history: &History) -> Verdict {
         .collect();
     let is_disturbed = |by: &str, at: f64| {
         let mut others = besides.iter().filter(|(node, _)| *node != by);
-        let has_only_survived = at > finalized && others.any(|(_, rest)| !rest.cover(at));
+        let has_only_survived = others.any(|(_, rest)| !rest.cover(at));
         disturbances.cover(at) && !has_only_survived
     };
     let confirmed = history.confirmed();

@@ -67,7 +67,6 @@ pub fn check(history: &History) -> Verdict {
 fn check_within(history: &History, limits: &Limits) -> Verdict {
     let bound = limits.good_seconds;
     let waits = history.waits();
-    let promises_from = history.promises_from();
     let (mut flows, mut faults) = (BTreeMap::<&str, Flow>::new(), Faults::default());
     let mut attempts = HashMap::new();
     let mut last_good = None;
@@ -110,7 +109,7 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
             }
         }
         let second = Some(at as u64);
-        if !is_good || at < promises_from || last_good == second {
+        if !is_good || last_good == second {
             continue;
         }
         last_good = second;

@@ -13,13 +13,11 @@ use crate::invariants::Verdict;
 
 pub fn check(history: &History) -> Verdict {
     let courses = history.courses();
-    let finalized = history.finalized();
     let mut series: BTreeMap<(&str, &str), Vec<(AttemptId, &Course<'_>)>> = BTreeMap::new();
     for ((attempt, to), course) in &courses {
         let has_its_place =
             course.acts.is_empty() && !course.is_refused && !course.has_failed_visibly();
-        let is_promised = course.deliveries.first().is_some_and(|at| *at > finalized);
-        if course.acknowledged.is_some() && has_its_place && is_promised {
+        if course.acknowledged.is_some() && has_its_place && !course.deliveries.is_empty() {
             series
                 .entry((course.reverse_path, to))
                 .or_default()

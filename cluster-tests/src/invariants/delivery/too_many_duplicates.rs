@@ -16,13 +16,12 @@ pub const MESSAGES_MAX: usize = 10 + 64;
 type Stint<'a> = (&'a str, &'a str, usize);
 
 pub fn check(history: &History) -> Verdict {
-    let finalized = history.finalized();
     let mut stints: HashMap<(&str, &str), usize> = HashMap::new();
     let mut confirmed: HashSet<u64> = HashSet::new();
     // The last delivery of each message to each recipient.
     let mut last: HashMap<(&str, &str), (u64, Stint<'_>)> = HashMap::new();
     let mut again: BTreeMap<Stint<'_>, BTreeSet<&str>> = BTreeMap::new();
-    for (at, event) in history.dated() {
+    for event in &history.events {
         match event {
             Event::Confirmed { number } => drop(confirmed.insert(*number)),
             // A copy of the cluster knows nothing of later deliveries.
@@ -39,7 +38,7 @@ pub fn check(history: &History) -> Verdict {
                 by,
                 recipients,
                 ..
-            } if at > finalized => {
+            } => {
                 for to in recipients {
                     let earlier = last.get(&(id.as_str(), to.as_str()));
                     if let Some((_, stint)) =

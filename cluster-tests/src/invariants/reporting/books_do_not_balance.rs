@@ -29,10 +29,8 @@ pub fn check(history: &History) -> Verdict {
         .collect();
     let courses = history.courses();
     let lifetimes = history.lifetimes();
-    let by_older_rules = history.ended_by_older_rules(&courses);
     let had_full_disk = history.faults().contains_key(&Fault::DiskFull);
     let had_bit_rot = history.faults().contains_key(&Fault::BitRot);
-    let finalized = history.finalized();
     let mut kinds: BTreeMap<String, usize> = BTreeMap::new();
     let mut tried = 0;
     let mut broken = Vec::new();
@@ -46,7 +44,6 @@ pub fn check(history: &History) -> Verdict {
             expires: lifetimes.earliest_end(to, course),
             had_full_disk,
             had_bit_rot,
-            is_checked: course.begun > finalized,
         };
         let mut faults: BTreeSet<String> = case.wrong_notice().into_iter().collect();
         for (at, books, row) in &course.rows {
@@ -61,9 +58,7 @@ pub fn check(history: &History) -> Verdict {
         }
         let later = readings.iter().filter(|(at, _)| *at > acknowledged);
         tried += usize::from(later.clone().next().is_some());
-        if !by_older_rules.contains(&(*attempt, *to)) {
-            faults.extend(later.filter_map(|(at, _)| case.unseen(*at)));
-        }
+        faults.extend(later.filter_map(|(at, _)| case.unseen(*at)));
         let from = course.reverse_path;
         for fault in faults {
             let case = format!("attempt {} from <{from}> to {to} {fault}", attempt.0);
@@ -90,8 +85,6 @@ struct Case<'a> {
     expires: f64,
     had_full_disk: bool,
     had_bit_rot: bool,
-    /// It was accepted at the newest feature level, which tells a forged sender from an unknown one.
-    is_checked: bool,
 }
 
 impl Case<'_> {
@@ -132,7 +125,7 @@ impl Case<'_> {
         if self.has_acted(Act::Bounce, at) {
             return None;
         }
-        if self.sender() == Sender::Forged && self.is_checked {
+        if self.sender() == Sender::Forged {
             return Some("is forged, and its sender was told".into());
         }
         (!self.course.is_refused).then(|| self.early(at)).flatten()
@@ -264,11 +257,8 @@ fn wrong_sum(history: &History, courses: &Courses<'_>, books: &Books) -> Option<
     let (read, _) = history
         .dated()
         .find(|(_, event)| matches!(event, Event::Read(it) if std::ptr::eq(it, books)))?;
-    let finalized = history.finalized();
     let is_certain = |course: &&Course<'_>| {
-        course.begun > finalized
-            && course.acknowledged.is_some_and(|at| at < read)
-            && !course.may_be_passed
+        course.acknowledged.is_some_and(|at| at < read) && !course.may_be_passed
     };
     let at_least = courses.values().filter(is_certain).count() as u64;
     let tries = history.tries();
@@ -524,13 +514,5 @@ mod tests {
         assert_eq!(faults(PROVEN, &[counted(&rows, &ended)]), "");
         let forgotten = [delivered(1, &[TO]), counted(&[], &ended)];
         assert!(faults(PROVEN, &forgotten).contains("counts 0 recipients"));
-    }
-
-    #[test]
-    fn an_older_level_may_drop_only_what_it_always_did() {
-        let before = |time| [Event::Upgrading, days(time), Event::Finalized, read(&[])];
-        assert_eq!(faults(UNKNOWN, &before(6.0)), "");
-        assert!(faults(UNKNOWN, &before(4.0)).contains("ended unseen"));
-        assert!(faults(PROVEN, &before(6.0)).contains("ended unseen"));
     }
 }

@@ -1,7 +1,5 @@
 //! Nodes lose bodies that they have acknowledged. They say so and fetch them, and one message stops no other mail.
 
-use std::time::Duration;
-
 use holdfast_cluster_tests::harness::{
     DISK_BYTES, Loss, Run, Sandbox, apart, in_its_own_world, wait_for,
 };
@@ -151,60 +149,5 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
         sandbox.wait_until_healthy();
         sandbox.wait_until_empty();
         assert_eq!(primary.received().len(), 2);
-    });
-}
-
-/// Below feature level 6 there is no decision that lets the entry pass.
-#[test]
-#[ignore = "needs root"]
-fn while_one_message_stops_the_log_nothing_is_green_and_the_message_is_named() {
-    in_its_own_world(|| {
-        let mut run = Run::over_relays_of_level(3, "lan", 5);
-        run.watch();
-        run.kill("n3");
-        run.send(3);
-        run.wait_for_acknowledged(20);
-        run.stop_sending();
-        run.kill("n2");
-        run.kill("n1");
-        assert!(run.lose_bodies("n1", Loss::LogIsGone));
-        run.restart_all(&["n1".into(), "n3".into()]);
-        let status = wait_for("a stall with its cause", || {
-            let status = run.sandbox.status_of("n3")?;
-            (status["stalled"] == true && status["copies"]["unreadable"][0].is_string())
-                .then_some(status)
-        });
-        let id = status["copies"]["unreadable"][0].as_str().expect("an id");
-        let health = status["health"].as_str().expect("a sentence");
-        assert!(
-            health.starts_with("Stalled") && health.contains(id),
-            "{health}"
-        );
-        assert!(run.sandbox.log("n1").contains(id));
-        // The rule needs a sender that tries one node for this long.
-        run.keep_sending_to("n1", Duration::from_secs(30));
-        for node in ["n1", "n3"] {
-            let page = run.sandbox.node(node).get("/readyz").expect("an answer");
-            assert!(!page.is_ok, "{node} is ready: {}", page.text);
-        }
-        let events = run.sandbox.ask("n1", &["events"]).stdout;
-        let events = String::from_utf8_lossy(&events);
-        assert!(
-            events.contains("HoldfastStalled") && events.contains(id),
-            "{events}"
-        );
-
-        run.send(3);
-        run.restart("n2");
-        run.wait_for_acknowledged(10);
-        run.stop_sending();
-        run.compare_bodies();
-        run.primaries_come_up();
-        run.drain();
-        run.judge(&[
-            "acknowledged mail lost",
-            "copies missing",
-            "green while mail stands",
-        ]);
     });
 }

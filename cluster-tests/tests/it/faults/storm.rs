@@ -322,7 +322,7 @@ fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
 
         let ailments = [Ailment::SlowLine, Ailment::SlowDisk];
         let (slow, desk) = leave_behind(&run, paused, &ailments);
-        assert!(desk.pause(paused));
+        desk.pause(paused);
         sleep(Duration::from_secs_f64(OBEYED_AFTER));
         run.primary_comes_up(paused);
         sleep(PROBED);
@@ -366,7 +366,6 @@ fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
             run.cure(node, *ailment);
         }
         run.stop_sending();
-        // These verdicts need no drain, which an older release cannot do.
         let verdicts = [
             command_not_obeyed::check(&run.recorder.history()),
             does_mail_wait(&run),
@@ -458,7 +457,7 @@ fn people_stop_mail_while_nodes_stay_half_well_for_long() {
         let mut run = thread::scope(|scope| {
             scope.spawn(|| {
                 while begun.elapsed() < length {
-                    assert!(desk.pause(domain));
+                    desk.pause(domain);
                     sleep(judged);
                     let stops = desk.hold_and_delete(domain);
                     desk.end_pause(domain);

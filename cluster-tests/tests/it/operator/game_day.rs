@@ -117,9 +117,6 @@ fn other_than(run: &Run, name: &str) -> String {
         .expect("another node")
 }
 
-/// The oldest feature level that this version upgrades from.
-const LEVEL_BEFORE: u32 = 4;
-
 /// Follows the manual: drain, stop, start the new version, undrain.
 fn upgrade(run: &mut Run, name: &str) {
     let other = other_than(run, name);
@@ -194,7 +191,7 @@ fn drill(run: &Run, kind: &str) {
 fn a_game_day_loses_no_mail() {
     be_alone();
     in_its_own_world(|| {
-        let mut run = Run::over_relays_of_level(3, "regional", LEVEL_BEFORE);
+        let mut run = Run::before_an_upgrade(3, "regional");
         run.set_quality(WAN);
         run.watch();
         run.send(8);
@@ -221,7 +218,6 @@ fn a_game_day_loses_no_mail() {
         }
         gaps.during_planned(&mut run, "finalize-upgrade", |run| {
             run.sandbox.must("n1", &["cluster", "finalize-upgrade"]);
-            run.recorder.record(Event::Finalized);
         });
         for name in leader_last(&run) {
             gaps.during_planned(&mut run, "SIGTERM, start", |run| {

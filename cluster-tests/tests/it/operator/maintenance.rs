@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle, sleep};
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{PATIENCE, Sandbox, apart, wait_for};
+use holdfast_cluster_tests::harness::{PATIENCE, PREVIOUS_LEVEL, Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, send, send_over};
 
 const DOMAIN: &str = "example.test";
@@ -151,10 +151,10 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
     apart(|| {
         let mut mailbox = Mailbox::new();
         mailbox.come_up();
-        let old = ["--level", "4"];
+        let old = ["--level", &PREVIOUS_LEVEL.to_string()];
         let mut sandbox = Sandbox::start_with(3, DOMAIN, mailbox.address(), &old);
         let status = sandbox.status().expect("a status");
-        assert_eq!(status["level"], 4, "{status}");
+        assert_eq!(status["level"], PREVIOUS_LEVEL, "{status}");
 
         let sender = Sender::start(exchangers(&sandbox));
         for name in sandbox.names() {
@@ -197,14 +197,14 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
         }
 
         let done = sandbox.must("n2", &["cluster", "finalize-upgrade"]);
-        assert_eq!(done["before"], 4, "{done}");
-        assert!(done["level"].as_u64() > Some(4), "{done}");
+        assert_eq!(done["before"], PREVIOUS_LEVEL, "{done}");
+        assert_eq!(done["level"], PREVIOUS_LEVEL + 1, "{done}");
         wait_for("the level", || {
             (sandbox.status_of("n3")?["level"] == done["level"]).then_some(())
         });
-        // An older version can no longer run here, and says so.
+        // The previous release can no longer run here, and says so.
         sandbox.kill("n3");
-        sandbox.set_level("n3", Some(4));
+        sandbox.set_level("n3", Some(PREVIOUS_LEVEL));
         sandbox.restart("n3");
         wait_for("its last word", || {
             // Its state or, if that was not flushed, its log.

@@ -48,7 +48,7 @@ fn come_and_go(sandbox: &Sandbox, node: &str, customer: &str) -> Vec<String> {
     run("account add NAME --domain NAME.test");
     run("account add NAME-partner --domain NAME.test --domain stays.test");
     run("account set NAME --send-recipients 7");
-    run("domain set NAME.test --hold 40d");
+    run("domain set NAME.test --lifetime 40d");
     let to = format!("joe@{customer}.test");
     assert_eq!(
         send(sandbox.node(node).smtp, "ann@sender.test", &to, "one").code,

@@ -8,7 +8,7 @@
 //! transfers leadership to it.
 //!
 //! The old data and the mixed time have mail that is refused, forged, on hold, deleted and expiring. After the upgrade
-//! is finalized, the books balance. REV may be any number of feature levels behind.
+//! is finalized, the books balance. REV is the previous release.
 //!
 //! The tests compare everything that is written at the old feature level. Snapshots are not included, because they
 //! are too rare (every 20,000 entries).
@@ -22,7 +22,8 @@ use std::time::Duration;
 
 use holdfast_cluster_tests::books::{Act, State};
 use holdfast_cluster_tests::harness::{
-    Behaviour, Run, Sandbox, apart, have_address, in_its_own_world, node_binary, wait_for,
+    Behaviour, PREVIOUS_LEVEL, Run, Sandbox, apart, have_address, in_its_own_world, node_binary,
+    wait_for,
 };
 use holdfast_cluster_tests::history::Event;
 use holdfast_cluster_tests::office::{Deed, HOUR, Office};
@@ -115,11 +116,12 @@ pub(super) fn lead(sandbox: &Sandbox, name: &str) {
 /// Finalizes the upgrade: all nodes know the new level, and the cluster uses the old one.
 pub(super) fn finalize(sandbox: &Sandbox, by: &str) {
     let done = sandbox.must(by, &["cluster", "finalize-upgrade"]);
-    let (before, level) = (done["before"].as_u64(), done["level"].as_u64());
-    assert!(before.is_some() && before < level, "{done}");
+    let level = PREVIOUS_LEVEL + 1;
+    assert_eq!(done["before"], PREVIOUS_LEVEL, "{done}");
+    assert_eq!(done["level"], level, "{done}");
     for name in sandbox.names() {
         wait_for(&format!("the level at {name}"), || {
-            (sandbox.status_of(&name)?["level"].as_u64() == level).then_some(())
+            (sandbox.status_of(&name)?["level"] == level).then_some(())
         });
     }
 }
@@ -203,7 +205,7 @@ fn change_much(run: &Run, by: &str, round: usize) {
         &["domain", "recipients", domain, "--add", "joe,ann,bob"][..],
         &["domain", "recipients", domain, "--remove", "bob"],
         &["domain", "recipients", domain, "--clear", "--add", "joe"],
-        &["domain", "askers", domain, "nobody"],
+        &["domain", "pickup-acl", domain, "nobody"],
         &["domain", "set", domain, "--atrn", "yes"],
         &[
             "plan", "add", &plan, "--price", "5.00 EUR", "--quota", "1GB",
@@ -262,7 +264,7 @@ fn change_much(run: &Run, by: &str, round: usize) {
         &["mail", "release", "--domain", domain, "--yes"],
         &["mail", "delete", "--domain", domain, "--yes"],
         &["mail", "undelete", "--domain", domain, "--yes"],
-        &["mail", "discard", "--domain", domain, "--yes", "--held"],
+        &["mail", "discard", "--domain", domain, "--yes", "--queued"],
     ] {
         sandbox.must(by, what);
     }
@@ -364,7 +366,6 @@ fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
     in_its_own_world(|| {
         let mut random = Random::new(seed());
         let mut run = Run::in_public(&old, 3);
-        run.recorder.record(Event::Upgrading);
         let mut fleet = Fleet::new(old, &run.sandbox);
         let mut office = Office::open(&run);
         run.watch();
@@ -392,7 +393,6 @@ fn two_versions_that_lead_in_turn_lose_nothing_and_agree() {
             }
         }
         finalize(&run.sandbox, "n1");
-        run.recorder.record(Event::Finalized);
         let inherited: BTreeSet<State> = office.look().iter().map(|row| row.status).collect();
         assert!(
             State::OPEN.iter().all(|state| inherited.contains(state)),

@@ -1,6 +1,6 @@
 //! A customer's mistakes in the portal and in the API cost no mail.
 
-use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::harness::Sandbox;
 use holdfast_cluster_tests::story::{Browser, Mailbox, Secure, offer, pass, send};
 use serde_json::{Value, json};
 
@@ -239,58 +239,5 @@ fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
         page.press("Confirm the removal of 29 names");
         page.expect("Confirmed.");
         assert_eq!(answer("name7@example.test"), 451);
-    });
-}
-
-#[test]
-#[ignore = "needs ops/test"]
-fn before_an_upgrade_is_finalized_what_the_ledger_cannot_guard_is_refused_or_asked() {
-    apart(|| {
-        let mut mailbox = Mailbox::new();
-        let sandbox = Sandbox::start_with(1, DOMAIN, mailbox.address(), &["--level", "5"]);
-        add_account(&sandbox);
-        let api = Api::new(&sandbox);
-        let id = refused_and_queued(&sandbox, &api, &mut mailbox);
-        for order in [
-            json!({"how": "delete", "ids": [id], "state": "refused"}),
-            json!({"how": "redeliver", "ids": [id]}),
-        ] {
-            assert!(api.refuses("/mail", &order).contains("upgrade"), "{order}");
-        }
-        // A call of the last release names no state, and means the whole message.
-        for how in ["hold", "release"] {
-            assert_eq!(
-                api.post("/mail", &json!({"how": how, "ids": [id]}))["messages"],
-                1
-            );
-            assert_eq!(api.get("")["on_hold"], u64::from(how == "hold"));
-        }
-        mailbox.go_away();
-        pass(&sandbox, "2d");
-
-        let browser = Browser::start();
-        let page = browser.open(LAPTOP, false);
-        let at = portal(&sandbox, "n1");
-        sign_in(&page, &at);
-        api.post("/recipients", &json!({"add": names(30), "mode": "listed"}));
-        page.go(&format!("{at}/d/{DOMAIN}/recipients"));
-        page.fill("textarea[name=remove]", &names(20).join(","));
-        page.press("Change");
-        page.expect("Mail for the removed names is rejected at once");
-        page.press("Change the list");
-        page.expect("10 names listed");
-
-        page.go(&format!("{at}/d/{DOMAIN}/settings"));
-        page.click(ONE_DAY);
-        page.press("Save");
-        page.expect("Let queued mail expire now?");
-        assert_eq!(api.get("")["queued"], 1);
-        page.press("Save, and let this mail expire");
-        page.expect("Saved.");
-        wait_for("the mail's end", || {
-            (api.get("")["bytes"] == 0).then_some(())
-        });
-        page.go(&format!("{at}/d/{DOMAIN}"));
-        page.expect("bounced to the sender");
     });
 }

@@ -52,7 +52,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
             Some(1),
             "{known}"
         );
-        assert_eq!(known["domains"][0]["held"], 2, "{known}");
+        assert_eq!(known["domains"][0]["queued"], 2, "{known}");
         assert_eq!(reads("n3").get("/api/v1/domains/other.test").code, 404);
 
         // A token for reading allows nothing else.
@@ -72,7 +72,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
         // The list has useful details, and can be searched.
         let list = |q: &str| -> Vec<Value> {
             let found = reads("n2")
-                .get(&of(&format!("/mail?state=held&q={q}")))
+                .get(&of(&format!("/mail?state=queued&q={q}")))
                 .json();
             found["mail"].as_array().expect("a list").clone()
         };
@@ -93,7 +93,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
             assert_eq!(refused.code, 422, "{query}: {refused:?}");
             assert_eq!(refused.json()["code"], "invalid", "{query}");
         }
-        for word in ["on_hold", "kept_back", "aside", "deleted", "refused"] {
+        for word in ["on_hold", "deleted", "refused"] {
             let found = reads("n2").get(&of(&format!("/mail?state={word}")));
             assert_eq!(found.json()["mail"], json!([]), "{word}");
         }

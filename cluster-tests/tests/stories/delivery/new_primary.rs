@@ -16,8 +16,8 @@ fn running_server() -> Mailbox {
     server
 }
 
-fn move_with_mail_in_the_queue(options: &[&str]) {
-    let mut sandbox = Sandbox::start_with(3, DOMAIN, Mailbox::new().address(), options);
+fn move_with_mail_in_the_queue() {
+    let mut sandbox = Sandbox::start(3, DOMAIN, Mailbox::new().address());
     for number in 0..MESSAGES {
         let answer = send(sandbox.node("n1").smtp, BOB, JOE, &number.to_string());
         assert_eq!(answer.code, 250);
@@ -77,11 +77,5 @@ fn move_with_mail_in_the_queue(options: &[&str]) {
 #[test]
 #[ignore = "needs ops/test"]
 fn a_new_primary_gets_no_mail_by_the_route_of_the_old_one() {
-    apart(|| move_with_mail_in_the_queue(&[]));
-}
-
-#[test]
-#[ignore = "needs ops/test"]
-fn nor_does_it_before_the_upgrade_is_finalized() {
-    apart(|| move_with_mail_in_the_queue(&["--level", "7"]));
+    apart(move_with_mail_in_the_queue);
 }

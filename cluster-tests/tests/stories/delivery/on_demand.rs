@@ -27,7 +27,7 @@ fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
         assert!(unwanted.answer.starts_with("450"), "{}", unwanted.answer);
         sandbox.must("n1", &["domain", "set", DOMAIN, "--atrn", "yes"]);
         let pickup_acl = |of: &str| {
-            sandbox.must("n1", &["domain", "askers", DOMAIN, of]);
+            sandbox.must("n1", &["domain", "pickup-acl", DOMAIN, of]);
         };
         pickup_acl("192.0.2.0/24");
         let elsewhere = mailbox.call(atrn(&sandbox, "n1"), theirs, DOMAIN);

@@ -93,60 +93,12 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
     });
 }
 
-/// While an older version may take part, the ledger cannot store the change. The other nodes still find the moved
-/// node, and customers see its new name.
 #[test]
 #[ignore = "needs ops/test"]
-fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_left_to_do() {
+fn two_moved_nodes_find_each_other_also_after_one_has_moved_back() {
     apart(|| {
         let nowhere = "127.0.0.25:2600".parse().expect("an address");
-        let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--level", "4"]);
-        rename(&mut sandbox, "n2");
-        wait_for("what is left to do, in its log", || {
-            let log = sandbox.log("n2");
-            let fix = "fix: keep the old name and address in the DNS; upgrade every node; then: holdfast cluster \
-                       finalize-upgrade";
-            log.contains(fix).then_some(())
-        });
-        // A restarted node does not know the new name and address until it is told again.
-        sandbox.kill("n1");
-        sandbox.restart("n1");
-        // The others may still take it for their leader, and call the cluster healthy before its election.
-        wait_for("a healthy cluster, as n1 sees it", || {
-            (sandbox.status_of("n1")?["healthy"] == true).then_some(())
-        });
-        for name in NODES {
-            wait_for("the new name in the customer's lines", || {
-                let lines = ["domain", "dns", DOMAIN, "--hosts", "3"];
-                let lines = sandbox.must(name, &lines).to_string();
-                let is_new = lines.contains("mx.n2.test.") && !lines.contains("n2.holdfast.test");
-                is_new.then_some(())
-            });
-        }
-        for name in NODES {
-            sandbox.terminate(name);
-            sandbox.set_level(name, None);
-            sandbox.restart(name);
-            sandbox.wait_until_healthy();
-        }
-        sandbox.must("n1", &["cluster", "finalize-upgrade"]);
-        wait_for("the new name everywhere", || {
-            let known = NODES.map(|name| names(&sandbox, name));
-            known
-                .iter()
-                .all(|known| known.get(1).is_some_and(|it| it == "mx.n2.test"))
-                .then_some(())
-        });
-    });
-}
-
-/// The ledger cannot store the addresses, so each of the two has only the other's old one.
-#[test]
-#[ignore = "needs ops/test"]
-fn two_moved_nodes_find_each_other_through_the_third_also_after_one_has_moved_back() {
-    apart(|| {
-        let nowhere = "127.0.0.25:2600".parse().expect("an address");
-        let mut sandbox = Sandbox::start_with(3, DOMAIN, nowhere, &["--level", "4"]);
+        let mut sandbox = Sandbox::start(3, DOMAIN, nowhere);
         let all_reach_all = |sandbox: &Sandbox| {
             for name in NODES {
                 wait_for("an answer from each node", || {

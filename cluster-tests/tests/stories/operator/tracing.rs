@@ -66,7 +66,7 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
         assert_eq!(listed.len(), 2, "{listed:?}");
         let id = listed[1]["id"].as_str().expect("an id").to_owned();
         let shown = sandbox.must(&asked, &["mail", "show", &id]);
-        assert_eq!(shown["recipients"][0]["state"], "held");
+        assert_eq!(shown["recipients"][0]["status"], "queued");
         assert_eq!(shown["recipients"][0]["lease_node"], deliverer.as_str());
         let headers = shown["headers"].as_array().expect("headers");
         assert!(headers.iter().any(|header| header["value"] == "mine"));
@@ -174,12 +174,12 @@ fn a_heap_of_mail_is_disposed_of_at_once_and_no_other_mail_with_it() {
         );
         let listed =
             |which: &[&str]| lines(&sandbox, "n3", &[&["mail", "list"], which].concat()).len();
-        assert_eq!(listed(&["--held"]), spam + 1, "nothing was changed");
+        assert_eq!(listed(&["--queued"]), spam + 1, "nothing was changed");
 
         let deleted = sandbox.must("n2", &[&delete[..], &["--yes"]].concat());
         assert_eq!(deleted["messages"], spam);
         wait_for("the same at another node", || {
-            (listed(&["--deleted"]) == spam && listed(&["--held"]) == 1).then_some(())
+            (listed(&["--deleted"]) == spam && listed(&["--queued"]) == 1).then_some(())
         });
         let back = ["mail", "undelete", "--from", "spammer7@", "--yes"];
         assert_eq!(sandbox.must("n1", &back)["messages"], 1);
@@ -190,7 +190,14 @@ fn a_heap_of_mail_is_disposed_of_at_once_and_no_other_mail_with_it() {
         assert_eq!(subjects, ["mine", "spam"]);
         // A delivery is recorded a moment later. A deleted message stays until it is removed for good.
         wait_until_queued(&sandbox, "n1", spam as u64 - 1);
-        let discard = ["mail", "discard", "--from", "@bad.test", "--held", "--yes"];
+        let discard = [
+            "mail",
+            "discard",
+            "--from",
+            "@bad.test",
+            "--queued",
+            "--yes",
+        ];
         assert_eq!(sandbox.must("n1", &discard)["messages"], spam - 1);
         assert_eq!(queued(&sandbox, "n1"), 0);
     });

@@ -1,6 +1,6 @@
 //! A customer gives a hundred mailboxes one stranger's address, and has their links mailed.
 
-use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::harness::{PREVIOUS_LEVEL, Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Reply, Web, pass_midnight};
 
 use super::inbox::{between, confirm_address, web};
@@ -67,8 +67,7 @@ fn ask_for_link(sandbox: &Sandbox, mailbox: &str) {
     assert_eq!(asked.code, 303);
 }
 
-/// `last_node`: where the customer tries again with new mailboxes.
-fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
+fn mail_links_to_a_stranger(options: &[&str]) {
     let (mut primary, mut world) = (Mailbox::new(), Mailbox::new());
     primary.come_up();
     world.come_up();
@@ -118,7 +117,7 @@ fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
     sandbox.wait_until_empty();
     sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "1h"]);
     sandbox.settle();
-    let refused = mail_links(&web(&sandbox, last_node).sign_in(NAME, PASSWORD));
+    let refused = mail_links(&web(&sandbox, "n2").sign_in(NAME, PASSWORD));
     says(&refused, "and 95 more: one address gets at most 5");
 
     // The owner of the address can still ask for one.
@@ -146,11 +145,11 @@ fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
 #[test]
 #[ignore = "needs ops/test"]
 fn a_stranger_gets_a_few_links_and_none_from_a_suspended_customer() {
-    apart(|| mail_links_to_a_stranger(&[], "n2"));
+    apart(|| mail_links_to_a_stranger(&[]));
 }
 
 #[test]
 #[ignore = "needs ops/test"]
-fn before_the_upgrade_is_finalized_each_node_keeps_the_bounds() {
-    apart(|| mail_links_to_a_stranger(&["--level", "7"], "n1"));
+fn before_the_upgrade_is_finalized_the_limits_hold_without_confirmations() {
+    apart(|| mail_links_to_a_stranger(&["--level", &PREVIOUS_LEVEL.to_string()]));
 }

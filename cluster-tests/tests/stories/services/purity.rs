@@ -36,7 +36,9 @@ fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
         for node in ["n2", "n3"] {
             // The other nodes know an answer as soon as they have applied its log entry.
             wait_for("the others to hear of it", || {
-                let verdicts = sandbox.ask(node, &["domain", "verdicts", DOMAIN]).stdout;
+                let verdicts = sandbox
+                    .ask(node, &["domain", "verify-cache", DOMAIN])
+                    .stdout;
                 String::from_utf8_lossy(&verdicts)
                     .contains("ghost")
                     .then_some(())
