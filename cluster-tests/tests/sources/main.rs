@@ -6,6 +6,7 @@
 mod build_time;
 mod folders;
 mod layers;
+mod levels;
 mod sentences;
 mod times;
 

@@ -4,8 +4,11 @@
 
 use crate::{files, is_source, quoted, read, without_unit_tests};
 
-/// The one place that parses the sentences that releases have stored or sent.
-const RELEASED: &str = "node/queue/mail/src/released/";
+/// The one place that parses the sentences that nodes store or send.
+const OWN_SENTENCES: &str = "node/queue/mail/src/own_sentences/";
+
+/// Old rows have sentences without a type too.
+const MIGRATION: &str = "node/queue/ledger/src/migration/";
 
 /// Texts of other programs, which have no typed form.
 const FOREIGN: &[&str] = &[
@@ -51,7 +54,8 @@ const SEARCHES: [&str; 12] = [
 fn no_sentence_is_searched_outside_the_one_place() {
     let mut faults = Vec::new();
     for path in files("node") {
-        if (is_source(&path) || path.ends_with(".html")) && !path.starts_with(RELEASED) {
+        let may_parse = path.starts_with(OWN_SENTENCES) || path.starts_with(MIGRATION);
+        if (is_source(&path) || path.ends_with(".html")) && !may_parse {
             for words in searched(without_unit_tests(&read(&path))) {
                 faults.push(format!(
                     "{path} searches for {words:?}: give the fact a type"
