@@ -63,7 +63,7 @@ const PAGES: [Page; 38] = [
         before: &[],
         end: acts::all_are_back,
     },
-    // `copies.rs` has the stalled log, and nodes that lose bodies while mail flows.
+    // `cluster/src/simulation/tests/copies.rs` has the stalled log.
     Page {
         name: "HoldfastStalled",
         begin: acts::nothing,
