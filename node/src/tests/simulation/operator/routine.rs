@@ -129,8 +129,14 @@ impl Operator<'_> {
                 all: true,
                 ..DeliverRequest::default()
             };
-            self.command(|admin| async move { admin.deliver(request(all())).await })
-                .await;
+            self.command(|admin| async move {
+                let mut pages = admin.deliver_pages(request(all())).await?.into_inner();
+                while let Some(page) = pages.next().await {
+                    page?;
+                }
+                Ok(Response::new(()))
+            })
+            .await;
         }
     }
 
