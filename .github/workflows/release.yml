@@ -11,6 +11,24 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
+  upgrade:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: rust:1.100-bookworm
+      # As in test.yml.
+      options: --privileged --volume /dev:/dev --cgroupns host
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # The previous release, 0.6.0.
+      - run: ops/upgrade-from 668ab6ed
+
   build:
     strategy:
       matrix:
@@ -38,7 +56,7 @@ jobs:
           path: /tmp/release
 
   publish:
-    needs: [test, build]
+    needs: [test, upgrade, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -22,6 +22,8 @@ holdfast_acme_ca_file: ""
 
 # After this, no node can go back to the former version.
 holdfast_finalize: false
+# The feature level of the release before this role's. A cluster must have it before a node is upgraded.
+holdfast_previous_level: 10
 
 # The places and commands of the Debian package.
 holdfast_config: /etc/holdfast/holdfast.toml
