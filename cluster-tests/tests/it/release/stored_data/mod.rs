@@ -1,0 +1,17 @@
+//! Data that a release has stored opens whole in this version.
+//!
+//! Each file in `cluster-tests/releases/` is the folder of a sandbox, which that release's binary has written. The files
+//! never change, and their keys protect nothing. A file is named by its version. Two releases are 0.1.0, so their names
+//! add the feature level.
+//!
+//! `ops/dev/record-release` writes the files in `clusters/` there. `BLESS=1 ops/upgrade-from REV` adds that of a new
+//! release, which then needs its test in `clusters.rs`.
+
+mod clusters;
+mod one_node;
+mod recording;
+mod servers;
+
+const DOMAIN: &str = "example.test";
+const ACCOUNT: &str = "ann";
+const PASSWORD: &str = "correct horse battery staple";
