@@ -98,6 +98,10 @@ fn not_listening(service: &str, address: &SocketAddr, error: &io::Error) -> Stri
 }
 
 impl ServeError {
+    pub(crate) fn no_cluster_port() -> Self {
+        Self::InheritedSockets("cluster.listen names no address".into())
+    }
+
     /// The text for a failed `init` or `join`. The node runs then, so "Nothing was started" is left out.
     pub(crate) fn why(&self) -> String {
         match self {

@@ -145,6 +145,10 @@ impl Node {
         };
         let mut member = None;
         if let Some(stores) = stores {
+            holdfast_system::select! {
+                converted = self.await_conversion(&stores) => converted?,
+                () = self.stop.cancelled() => return Ok(()),
+            }
             let ready = self.prerequisites(ClientSettings::read_with_fallback)?;
             member = Some(self.start_member(stores, None, ready).await?);
         } else {
@@ -244,6 +248,31 @@ impl Node {
             // The node answers operators, so systemd need not wait.
             supervisor::notify_ready(self.consensus.handle());
             tokio::time::sleep(RETRY_OPEN_EVERY).await;
+        }
+    }
+
+    /// Defers mail while the data is of an older release, and says what the node waits for.
+    async fn await_conversion(&self, stores: &Stores) -> Result<(), ServeError> {
+        let (node_state, consensus) = (self.node_state.clone(), self.consensus.handle().clone());
+        let report = move |why: &str| {
+            tracing::warn!("this node defers mail: {why}");
+            let before = node_state.swap(Arc::new(NodeState::Converting(why.to_owned())));
+            // The node answers operators, so systemd need not wait.
+            if matches!(*before, NodeState::Opening) {
+                supervisor::notify_ready(&consensus);
+            }
+        };
+        let options = self.cluster_options();
+        let listener = self
+            .listeners
+            .cluster
+            .as_ref()
+            .ok_or_else(ServeError::no_cluster_port)?;
+        tokio::select! {
+            // A node with nothing to convert must not reject the clients that wait for its start.
+            biased;
+            converted = holdfast_cluster::await_conversion(&options, stores, listener, report) => Ok(converted?),
+            () = self.listeners.reject_clients() => Ok(()),
         }
     }
 

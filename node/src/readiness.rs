@@ -12,8 +12,9 @@ pub(super) fn checks(node_state: &NodeState, is_stopping: bool) -> Vec<Check> {
         Check {
             name: "open",
             outcome: match node_state {
-                NodeState::Opening => Err("the node has not opened its data yet"),
-                NodeState::Waiting(what) => Err(what),
+                NodeState::Opening => Err("the node has not opened its data yet".into()),
+                NodeState::Waiting(what) => Err((*what).into()),
+                NodeState::Converting(why) => Err(why.clone().into()),
                 _ => Ok(()),
             },
         },

@@ -60,9 +60,11 @@ impl Node {
         ready: Prerequisites,
     ) -> Result<RunningMember, ServeError> {
         let config = self.config.load_full();
-        let listener = self.listeners.cluster.take().ok_or_else(|| {
-            ServeError::InheritedSockets("cluster.listen names no address".into())
-        })?;
+        let listener = self
+            .listeners
+            .cluster
+            .take()
+            .ok_or_else(ServeError::no_cluster_port)?;
         let sources = Sources {
             resolver: ready.uncached,
             history: self.history(&config.data_dir),

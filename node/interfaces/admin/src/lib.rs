@@ -71,6 +71,8 @@ pub enum NodeState {
     Opening,
     /// The data directory does not open yet. This says what has to be done first.
     Waiting(&'static str),
+    /// The data is of an older release. The text says what the node waits for.
+    Converting(String),
     NoCluster,
     /// This node was a member, and its data is not here.
     Missing(Missing),
@@ -154,6 +156,10 @@ impl Call {
                     "this node waits before it opens its data: {what}. Nothing that it acknowledged is lost, and it \
                      goes on by itself"
                 );
+                Err(Error::unavailable(why).with(Fix::AwaitStart))
+            }
+            NodeState::Converting(why) => {
+                let why = format!("this node defers mail: {why}");
                 Err(Error::unavailable(why).with(Fix::AwaitStart))
             }
             NodeState::NoCluster => Ok(None),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{Command, Effect, KvError, Member, Refusal, Reply, query};
 use holdfast_mail::{Advised, MessageId, NodeId, Timestamp};
 use holdfast_net::authority;
@@ -182,7 +182,7 @@ impl Replica {
             // Nodes that do not know a command would stop at it.
             let is_too_new = |command: &Command| {
                 let needed = command.level();
-                needed > holdfast_ledger::level::NEWEST - 1
+                needed > holdfast_ledger::level::PREVIOUS
                     && !raises_level(command)
                     && needed > self.level()
             };

@@ -15,6 +15,7 @@
 //! | `status/` | what a node reports: its status, lag, incidents and metrics |
 //! | `upkeep/` | periodic work: disk space, eviction, sweeps, wipes, and the comparison of states |
 //! | `recovery/` | copies of a cluster, and a new cluster from a copy or from a stopped node |
+//! | `conversion/` | how a node with the data of an older release waits, and one node converts it |
 //! | `simulation/` | whole clusters in one thread |
 //!
 //! The process ends if consensus or another necessary task ends or panics. Otherwise the rest would look healthy,
@@ -38,6 +39,7 @@
 
 pub mod acceptor;
 mod bodies;
+mod conversion;
 mod effects;
 mod faults;
 mod founding;
@@ -69,6 +71,7 @@ use holdfast_storage::StoreError;
 use holdfast_system::random;
 
 pub use bodies::{Bodies, BodyCheck, BodyError, BodyReader, BodyReport, BodyWriter, Copies};
+pub use conversion::await_conversion;
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
 pub use handle::Replica;
@@ -125,6 +128,8 @@ pub enum StartError {
     Raft(String),
     #[error("{0}")]
     TooOld(String),
+    #[error("the data of an older release cannot be converted, and is unchanged: {0}")]
+    Conversion(io::Error),
     #[error("{0}")]
     Diverged(String),
 }

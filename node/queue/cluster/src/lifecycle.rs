@@ -16,6 +16,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::bodies::{repair, scrub};
+use crate::conversion::service::ConversionService;
+use crate::conversion::{self, domain_names};
 use crate::effects::Effects;
 use crate::founding::{FOUNDER, first_command, found_cluster};
 use crate::handle::{DiskBytes, Hooks, Inner, Leading, Phase};
@@ -42,7 +44,7 @@ use crate::status::lag::{self, Lag};
 use crate::stores::{Stores, complete};
 use crate::upkeep::check_timer::CheckTimer;
 use crate::upkeep::disk_space::DiskSpace;
-use crate::upkeep::{self, comparison, migration, sweeping};
+use crate::upkeep::{self, comparison, sweeping};
 use crate::{Bodies, Identity, Options, Replica, StartError, acceptor, level, links};
 
 /// How long openraft may take to report why it has ended.
@@ -71,6 +73,12 @@ pub fn start(
         if let Some(why) = obstacle.map_err(|error| StartError::Raft(error.0))? {
             return Err(StartError::TooOld(why));
         }
+        if conversion::stored::is_waiting(&ledger)? {
+            return Err(StartError::Raft(
+                "the data must be converted first".to_owned(),
+            ));
+        }
+        conversion::stored::purge_old_entries(&ledger).await?;
         if !is_complete {
             complete(&options.data_dir, &identity, &ledger).await?;
         }
@@ -193,7 +201,9 @@ pub fn start(
         let disk = Arc::new(Disk::under(&options.data_dir));
         upkeep::check_disk(&inner, &disk);
 
-        let router = router(Service::new(inner.clone(), snapshots));
+        let conversions =
+            ConversionService::server(inner.identity.clone(), inner.store.clone(), None);
+        let router = router(Service::new(inner.clone(), snapshots), conversions);
         spawn({
             let fatal = options.fatal.clone();
             async move {
@@ -227,7 +237,7 @@ pub fn start(
         replica.spawn_vital(divergence::stop_when_found(replica.clone()));
         spawn(promotion::resume_promotions(replica.clone()));
         spawn(announce::run(replica.clone()));
-        spawn(migration::run(replica.clone()));
+        spawn(domain_names::run(replica.clone()));
 
         if let Some(bootstrap) = bootstrap {
             found_cluster(&replica, bootstrap).await?;

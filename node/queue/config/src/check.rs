@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use axum::http::Uri;
 use holdfast_cluster::SNAPSHOT_EVERY;
-use holdfast_ledger::level::NEWEST;
+use holdfast_ledger::level::{NEWEST, PREVIOUS};
 use holdfast_mail::{Address, Domain};
 
 use super::{Config, RelayTls};
@@ -71,7 +71,7 @@ impl Config {
             Some(value) => check_range(key, value, least, most),
         };
         let level = self.sandbox_level.map(u64::from);
-        check("sandbox_level", level, (NEWEST - 1).into(), NEWEST.into())?;
+        check("sandbox_level", level, PREVIOUS.into(), NEWEST.into())?;
         let entries = self.sandbox_snapshot_every;
         check("sandbox_snapshot_every", entries, 2, SNAPSHOT_EVERY)?;
         let life = self.sandbox_certificate_life_seconds.map(u64::from);

@@ -364,7 +364,7 @@ fn only_a_sandbox_on_loopback_has_links_that_sign_in() {
 #[test]
 fn only_a_sandbox_behaves_as_an_older_version() {
     let with = |lines: &str| parse(&LEAST.replace("data_dir =", &format!("{lines}\ndata_dir =")));
-    let previous = holdfast_ledger::level::NEWEST - 1;
+    let previous = holdfast_ledger::level::PREVIOUS;
     let alone = with(&format!("sandbox_level = {previous}"));
     let alone = alone.unwrap_err().to_string();
     assert!(alone.contains("sandbox_level"), "{alone}");

@@ -122,7 +122,6 @@ pub(super) fn of_review(
     now: Timestamp,
 ) -> Result<Vec<TraceEvent>, KvError> {
     let policy = query::policy(view, domain)?;
-    let level = query::level(view)?;
     let delay = query::delay_notice(view, domain, &policy)?;
     let mut events = Vec::new();
     for seq in seqs {
@@ -136,8 +135,7 @@ pub(super) fn of_review(
         };
         let at = envelope.received_at;
         let is_late = delay.is_some_and(|delay| at.plus(delay) <= now);
-        let again =
-            refused.filter(|it| is_due_for_retry(policy.probation, it.retry_at, level, now));
+        let again = refused.filter(|it| is_due_for_retry(policy.probation, it.retry_at, now));
         let late = queued.filter(|row| is_late && !row.delay_notified);
         for (row, kind, text) in [
             (again, "requeued", "the refused message is tried again"),

@@ -47,7 +47,7 @@ impl Command {
     /// The bytes are damaged, or have something that only a newer version knows.
     pub fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
         let command = Self::from_wire(verb(bytes)?)?;
-        if let Self::RaiseLevel { level, .. } = &command {
+        if let Self::RaiseLevel { level, .. } | Self::Bootstrap { level, .. } = &command {
             level::known(*level)?;
         }
         Ok(command)
@@ -62,7 +62,7 @@ impl Command {
     }
 }
 
-fn verb(bytes: &[u8]) -> Result<Verb, Undecodable> {
+pub(crate) fn verb(bytes: &[u8]) -> Result<Verb, Undecodable> {
     let command = proto::Command::decode(bytes).map_err(|e| Undecodable::damaged("command", &e))?;
     command.verb.ok_or(Undecodable::unknown("command"))
 }

@@ -19,6 +19,7 @@
 //! - `customers/`: accounts, plans, orders, inboxes, notices, the audit, and erasure.
 //! - The machinery: `command/` declares the commands, `level/` their feature levels, and `apply/` runs them. `tables/`
 //!   has the keys of the rows, and `wire/` the encoding.
+//! - `migration/`: all that knows the rows and commands of earlier releases.
 //!
 //! A *primary* is the customer's own mail server. A domain has a *record* if it is configured. A name without one is a
 //! *host* below a configured domain, or an *external* domain that customers send mail to. A *notification* is a DSN to
@@ -28,7 +29,7 @@
 //! |---|---|
 //! | Does a message fit into the quota? | `mail/accept/quota.rs` |
 //! | What if a sender repeats a message whose `250` was lost? | `mail/accept/repeated_message.rs`, `cluster/src/acceptor/commit.rs` |
-//! | When does a `5xx` count, and when is the message kept? | `mail/probation/rule.rs`; up to level 8 `mail/level8/` |
+//! | When does a `5xx` count, and when is the message kept? | `mail/probation/rule.rs` |
 //! | When does another node try, and whose refusal counts? | `mail/round/`, `mail/round/apply.rs` |
 //! | How long is finished mail kept, and which is evicted from a full disk? | `mail/exit.rs`, `mail/finished/` |
 //! | Which notifications are merged, or wait for the DNS? | `mail/notification/pending_dsn.rs`, `delivery/src/outbox/recheck.rs` |
@@ -57,6 +58,7 @@ mod kv;
 pub mod level;
 pub mod mail;
 pub mod members;
+pub mod migration;
 mod paging;
 pub mod query;
 mod read_ahead;

@@ -29,7 +29,6 @@ pub use crate::mail::finished::queries::*;
 pub use crate::mail::grace::queries::*;
 pub use crate::mail::lease::queries::*;
 pub use crate::mail::leaving::*;
-pub use crate::mail::level9::has_level_9_alarm;
 pub use crate::mail::message::queries::*;
 pub use crate::mail::notification::queries::*;
 pub use crate::mail::outage::queries::*;

@@ -101,7 +101,10 @@ fn usage_of_two_years_ago_is_forgotten_piece_by_piece() {
     let mut kv = MemoryKv::new();
     let domain = |n: usize| Domain::parse(&format!("d{n}.example")).unwrap();
     let number = SWEEP_USAGE_MAX + 1;
-    let mut commands = vec![offer("basic".to_owned())];
+    let mut commands = vec![
+        bootstrap::at_level(level::NEWEST),
+        offer("basic".to_owned()),
+    ];
     for n in 0..number {
         commands.push(Command::SetDomain {
             domain: domain(n),

@@ -31,8 +31,8 @@ const RECORDING: &str = concat!(
     "/tests/released/0.6.0-level10.gz"
 );
 
-const ENTRIES_MIN: usize = 20_000;
-const LOGS_WITH_OLD_ROWS_MIN: usize = 250;
+const ENTRIES_MIN: usize = 35_000;
+const LOGS_WITH_OLD_ROWS_MIN: usize = 400;
 
 /// 0.6.0 has four more commands, which it proposes only below level 10.
 const VERBS_MIN: usize = 152;

@@ -29,7 +29,6 @@ pub mod mutant;
 pub mod own_sentences;
 pub mod printable;
 pub mod readable;
-pub mod released;
 pub mod routing;
 pub mod sentence;
 pub mod status;

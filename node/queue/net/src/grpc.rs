@@ -150,23 +150,26 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Conn<S> {
     }
 }
 
-/// Serves `router` on `listener`. Returns only after an error.
+/// Serves `router` on `listener`. Returns only after an error. If the future is dropped, each connection closes
+/// after its current requests.
 pub fn serve(
     router: tonic::transport::server::Router,
     listener: Listener,
     tls: ClusterServer,
 ) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
     Box::pin(async move {
+        // Without a signal, tonic would let the connections outlive the server.
+        let signal = std::future::pending();
         #[cfg(any(test, feature = "simulation"))]
         if let Some(port) = listener.simulated {
             let accepted = futures::stream::unfold(port, async |port| {
                 let (pipe, client) = port.accept().await;
                 Some((Ok::<_, io::Error>(Conn::new(pipe, client)), port))
             });
-            return router.serve_with_incoming(accepted).await;
+            return router.serve_with_incoming_shutdown(accepted, signal).await;
         }
         router
-            .serve_with_incoming(incoming(listener, tls, Admits::Nodes))
+            .serve_with_incoming_shutdown(incoming(listener, tls, Admits::Nodes), signal)
             .await
     })
 }

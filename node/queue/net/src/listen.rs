@@ -11,7 +11,7 @@ use futures::future::select_all;
 use holdfast_mail::Network;
 use holdfast_system::open_files;
 use rustix::io::Errno;
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::TcpConnection;
@@ -35,7 +35,7 @@ pub struct Listener {
     proxies: Vec<Network>,
     /// In a simulation, this stands in place of the sockets.
     #[cfg(any(test, feature = "simulation"))]
-    pub(crate) simulated: Option<crate::simulated::ListeningPort>,
+    pub(crate) simulated: Option<std::sync::Arc<crate::simulated::ListeningPort>>,
 }
 
 impl Listener {
@@ -43,7 +43,7 @@ impl Listener {
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         #[cfg(any(test, feature = "simulation"))]
         if let Some(switch) = crate::simulated::switch() {
-            let simulated = Some(switch.listen(address)?);
+            let simulated = Some(switch.listen(address)?.into());
             return Ok(Self {
                 simulated,
                 ..Self::with_sockets(Vec::new())
@@ -68,6 +68,18 @@ impl Listener {
             #[cfg(any(test, feature = "simulation"))]
             simulated: None,
         }
+    }
+
+    /// Another listener with the same sockets. They stay open until both are dropped.
+    pub fn try_clone(&self) -> io::Result<Self> {
+        let clone = |socket| TcpListener::from_std(SockRef::from(socket).try_clone()?.into());
+        let sockets = self.sockets.iter().map(clone).collect::<io::Result<_>>()?;
+        Ok(Self {
+            proxies: self.proxies.clone(),
+            #[cfg(any(test, feature = "simulation"))]
+            simulated: self.simulated.clone(),
+            ..Self::with_sockets(sockets)
+        })
     }
 
     /// Combines listeners into one. `None` if there are none.

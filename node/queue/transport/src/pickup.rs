@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_context::Cluster;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{Command, KvError, KvRead, PickupAcl, Refusal, Reply, Stop, query};
 use holdfast_mail::{Domain, Network};
 use holdfast_net::rate_limit::RateLimit;

@@ -256,8 +256,8 @@ impl ClusterPlan {
         Self {
             nodes,
             level: dice.pick(&[
-                level::NEWEST - 1,
-                level::NEWEST - 1,
+                level::PREVIOUS,
+                level::PREVIOUS,
                 level::NEWEST,
                 level::NEWEST,
                 level::NEWEST,

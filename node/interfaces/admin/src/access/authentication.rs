@@ -140,6 +140,7 @@ impl Authentication {
             NodeState::Member(cluster) => format!("the admin socket of {}", cluster.me().name),
             NodeState::Opening
             | NodeState::Waiting(_)
+            | NodeState::Converting(_)
             | NodeState::NoCluster
             | NodeState::Missing(_) => "the admin socket".to_owned(),
         };

@@ -218,12 +218,7 @@ fn the_manual_has_a_whole_index_and_feature_levels_only_for_upgrades() {
             name == "README.md" || index.contains(&format!("({name})")),
             "{name} is not in the index"
         );
-        let is_about_upgrades = [
-            "guides/upgrade.md",
-            "reference/changes.md",
-            "reference/older-upgrades.md",
-        ]
-        .contains(&name);
+        let is_about_upgrades = ["guides/upgrade.md", "reference/changes.md"].contains(&name);
         let explains_output = ["reference/events.md", "reference/glossary.md"].contains(&name);
         assert!(
             is_about_upgrades || explains_output || !text.contains("feature level"),

@@ -10,7 +10,7 @@ use holdfast_context::{Cluster, history};
 use holdfast_inbound::submission::{self, Authorized, HEADER_BYTES_MAX, Rejected, signer};
 use holdfast_inbound::{Options, is_invalid, names_another_host};
 use holdfast_ledger::customers::account::Account;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{KvError, RecipientStatus, query};
 use holdfast_mail::content::trace::{Arrival, received};
 use holdfast_mail::{

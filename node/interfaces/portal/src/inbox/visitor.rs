@@ -12,7 +12,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::inbox::{Inbox, KEY_TIME_MAX, Key};
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{Command, KvError, KvRead, Seq, query};
 use holdfast_mail::{Address, Domain};
 use holdfast_message::{Header, ReplyTo, reply_to};

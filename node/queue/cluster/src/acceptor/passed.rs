@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{TOMBSTONE_KEPT, query};
-use holdfast_mail::{Domain, MessageId, mutant};
+use holdfast_mail::{MessageId, mutant};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -71,7 +71,7 @@ impl Message {
 
     /// Whether the message may go to its primary without the risk of a second copy. If so, equal messages
     /// wait for it from now on, and this node's state has all mail that was accepted before.
-    pub fn begin_pass(&mut self, _: &Domain) -> BoxFuture<'_, bool> {
+    pub fn begin_pass(&mut self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let replica = &self.body.replica;
             let begin = |fingerprint| Pass::begin(replica, fingerprint, self.envelope.id);

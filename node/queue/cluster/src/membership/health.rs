@@ -22,7 +22,7 @@ use crate::{NodeReport, RaftMember, Replica};
 
 /// A node that lacks more entries is behind, whatever it says. A node that has just started or hears no
 /// leader measures no time.
-pub const ENTRIES_BEHIND_MAX: u64 = 1000;
+const ENTRIES_BEHIND_MAX: u64 = 1000;
 
 /// This many entries are fetched within a moment. While mail arrives, a follower is never completely up to date.
 const ENTRIES_IN_TRANSIT_MAX: u64 = 64;

@@ -55,7 +55,7 @@ use crate::handle::Replica;
 use crate::raft::propose::ProposeError;
 use crate::raft::types::VoterSets;
 pub use blocked::blocked;
-pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit, fails_self_test};
+pub use health::{Behind, Fitness, Unfit, fails_self_test};
 use invitation::TOKEN_PREFIX;
 pub use invitation::{cluster_of, invite, redeem};
 pub use leadership::{hand_over, next_leader};

@@ -35,7 +35,7 @@ const RECENT_BYTES_MAX: usize = 1 << 20;
 /// Entries that are read from disk at a time when many are applied one after the other.
 const APPLY_CHUNK: u64 = 64;
 
-const VOTE: &[u8] = b"vote";
+pub(crate) const VOTE: &[u8] = b"vote";
 const PURGED: &[u8] = b"purged";
 const COMMITTED: &[u8] = b"committed";
 
@@ -48,14 +48,22 @@ pub(crate) struct LogStorage {
 
 /// The entries from `first` on, read from the disk a few at a time.
 pub(crate) fn entries_from(store: &Store, first: u64) -> impl Iterator<Item = io::Result<Entry>> {
+    encoded_entries_from(store, first).map(|bytes| Ok(codec::entry(bytes?)?))
+}
+
+pub(crate) fn encoded_entries_from(
+    store: &Store,
+    first: u64,
+) -> impl Iterator<Item = io::Result<Bytes>> {
     let mut next = Some(first);
     let pages = std::iter::from_fn(move || {
         Some(
             match store.log_limited(next.take()?, u64::MAX, REPLICATE_BYTES_MAX) {
                 Ok(rows) => {
                     next = rows.last().map(|(index, _)| index + 1);
-                    let entry = |(_, bytes)| Ok(codec::entry(Bytes::from(bytes))?);
-                    rows.into_iter().map(entry).collect()
+                    rows.into_iter()
+                        .map(|(_, bytes)| Ok(bytes.into()))
+                        .collect()
                 }
                 Err(error) => vec![Err(error)],
             },
@@ -64,12 +72,12 @@ pub(crate) fn entries_from(store: &Store, first: u64) -> impl Iterator<Item = io
     pages.flatten()
 }
 
-pub(super) fn stored_vote(store: &Store) -> io::Result<Option<Vote>> {
+pub(crate) fn stored_vote(store: &Store) -> io::Result<Option<Vote>> {
     let vote = store.meta(VOTE)?.map(|it| wire::Vote::decode(&it[..]));
     Ok(vote.transpose()?.as_ref().map(codec::vote))
 }
 
-pub(super) fn stored_log_id(store: &Store, key: &[u8]) -> io::Result<Option<LogId>> {
+pub(crate) fn stored_log_id(store: &Store, key: &[u8]) -> io::Result<Option<LogId>> {
     let id = store.meta(key)?.map(|it| wire::LogId::decode(&it[..]));
     Ok(id.transpose()?.as_ref().map(codec::log_id))
 }

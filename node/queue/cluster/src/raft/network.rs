@@ -329,6 +329,7 @@ impl RaftNetworkV2<Types> for Connection {
             SnapshotData::Received(_) => Ok(Vec::new()),
         };
         let head = wire::SnapshotPart {
+            conversion: None,
             envelope: self.network.peers.envelope(self.target),
             vote: Some(codec::vote_to_wire(&vote)),
             last: last.as_ref().map(codec::log_id_to_wire),

@@ -7,11 +7,13 @@ use holdfast_cluster_proto as wire;
 use holdfast_mail::MessageId;
 use holdfast_storage::View;
 use holdfast_system::blocking;
+use prost::Message;
 use tonic::Status;
 
-use super::clock;
 use super::snapshot::{self, Row, SnapshotFile, Snapshots};
-use super::types::Types;
+use super::state_machine::{APPLIED, MEMBERSHIP};
+use super::types::{SnapshotMeta, Types};
+use super::{clock, codec};
 
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<Types, SnapshotData>;
 
@@ -35,9 +37,21 @@ impl SnapshotData {
     }
 }
 
+/// The state of a view, with the entry and the members that it has.
+pub(crate) fn of_view(view: View) -> io::Result<Snapshot> {
+    let applied = view.meta(APPLIED)?.map(|it| wire::LogId::decode(&it[..]));
+    let members = wire::StoredMembership::decode(&view.meta(MEMBERSHIP)?.unwrap_or_default()[..])?;
+    let meta = SnapshotMeta {
+        last_log_id: applied.transpose()?.as_ref().map(codec::log_id),
+        last_membership: codec::stored_membership(members)?,
+    };
+    let snapshot = SnapshotData::Own(view);
+    Ok(Snapshot { meta, snapshot })
+}
+
 /// The parts with the rows, which follow the part with the metadata. If a read fails, they end early, and the receiver
 /// notices the missing end.
-pub(super) fn parts(
+pub(crate) fn parts(
     Snapshot { meta, snapshot }: Snapshot,
 ) -> impl Stream<Item = wire::SnapshotPart> {
     let pieces = snapshot::pieces(&meta, snapshot.rows());

@@ -9,7 +9,7 @@ use holdfast_cluster_proto as wire;
 use holdfast_ledger::members::restore_cluster::{
     MergeCounts, Sorted, first_node, sort_mail, take_domains, take_messages,
 };
-use holdfast_ledger::{Kv, Logged, MemoryKv, query};
+use holdfast_ledger::{Kv, Logged, MemoryKv, migration, query};
 use holdfast_mail::{Domain, MessageId, NodeId};
 
 use super::copy::{self, Item, Reader};
@@ -24,7 +24,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Reads and checks the complete copy before any of it is used.
+    /// Reads and checks the complete copy before any of it is used, and converts the rows of an older release.
     pub(super) fn from_file(file: &Path) -> Result<Self, OfflineError> {
         let damaged = |error: io::Error| {
             let text = format!("{}: {error}", file.display());
@@ -44,7 +44,13 @@ impl Source {
                 bodies: contents.bodies,
             })
         };
-        read().map_err(damaged)
+        let mut source = read().map_err(damaged)?;
+        if query::recorded_level(&source.rows)?.is_some_and(migration::needs_conversion) {
+            // The rows of a copy have all of its log.
+            let tail = std::iter::empty::<Result<(u64, &[u8]), _>>();
+            migration::convert(&mut source.rows, source.head.index, tail)?;
+        }
+        Ok(source)
     }
 
     /// Term and index of the last entry. The copy with the highest value has everything that any copy knows to be

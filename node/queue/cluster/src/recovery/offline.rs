@@ -9,22 +9,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_cluster_proto as wire;
 pub use holdfast_ledger::members::restore_cluster::Purpose;
-use holdfast_ledger::{Kv, KvError, MemoryKv, apply_batch, query};
+use holdfast_ledger::{Kv, KvError, MemoryKv, apply_batch, migration, query};
 use holdfast_mail::BodyRef;
 use holdfast_storage::{BodyStore, Store};
-use openraft::EntryPayload;
 
 use super::copy;
 pub use super::merge::Merged;
 use super::merge::{Source, merge};
 pub use super::restore::{Restored, must_be_empty, restore};
+use crate::conversion::{self, log_tail};
 use crate::raft::codec;
-use crate::raft::state_machine::APPLIED;
 use crate::stores::{DamagedBodies, reopen_with};
 use crate::{Identity, Options, StartError, now};
-
-/// Bytes of the log that are read at a time.
-const LOG_BYTES: usize = 16 << 20;
 
 /// Why work on the data of a stopped node or on a copy has failed.
 #[derive(Debug, thiserror::Error)]
@@ -87,47 +83,28 @@ pub fn read(options: &Options) -> Result<Stopped, OfflineError> {
         let (key, value) = row?;
         rows.put(&key, &value);
     }
-    let applied = match view.meta(APPLIED)? {
-        Some(bytes) => {
-            let read = <wire::LogId as prost::Message>::decode(&bytes[..]);
-            Some(read.map_err(|error| OfflineError::Entry(error.to_string()))?)
-        }
-        None => None,
-    };
-    let applied_index = applied.as_ref().map_or(0, |id| id.index);
-    let mut index = applied_index;
-    let mut term = applied.as_ref().map_or(0, |id| id.term);
-    let mut membership = copy::membership(&view)?;
-    loop {
-        let page = ledger.log_limited(index + 1, u64::MAX, LOG_BYTES)?;
-        if page.is_empty() {
-            break;
-        }
-        for (at, bytes) in page {
-            let entry = codec::entry(Bytes::from(bytes));
-            let entry = entry.map_err(|error| OfflineError::Entry(error.to_string()))?;
-            index = at;
-            term = entry.log_id.leader_id.term;
-            match &entry.payload {
-                EntryPayload::Blank => {}
-                EntryPayload::Normal(proposal) => {
-                    apply_batch(&mut rows, at, &proposal.batch, &mut Vec::new())?;
-                }
-                // A membership counts from its place in the log on, committed or not.
-                EntryPayload::Membership(changed) => {
-                    membership = Some(codec::membership_to_wire(changed));
-                }
-            }
+    if log_tail::level(&ledger)?.is_some_and(migration::needs_conversion) {
+        conversion::stored::log(&log_tail::convert(&ledger, &mut rows)?);
+    } else {
+        for batch in log_tail::batches(&ledger)? {
+            let (index, bytes) = batch?;
+            let proposal = codec::proposal(bytes);
+            let proposal = proposal.map_err(|error| OfflineError::Entry(error.to_string()))?;
+            apply_batch(&mut rows, index, &proposal.batch, &mut Vec::new())?;
         }
     }
+    let (last, members) = log_tail::end(&ledger)?;
+    let membership = members
+        .log_id()
+        .map(|_| codec::membership_to_wire(members.membership()));
     Ok(Stopped {
         head: wire::CopyHead {
             cluster_id: stores.identity.cluster_id.to_vec().into(),
             node: options.member.name.clone(),
             at_ms: now().0,
-            index,
-            applied: applied_index,
-            term,
+            index: last.map_or(0, |id| id.index),
+            applied: log_tail::applied(&ledger)?.map_or(0, |id| id.index),
+            term: last.map_or(0, |id| id.leader_id.term),
             membership,
         },
         identity: stores.identity,

@@ -34,9 +34,6 @@ pub struct Restored {
     pub node: NodeId,
     pub bodies: u64,
     pub purpose: Purpose,
-    /// The feature level is too low for the command that ends a recovery, so the operator must finalize the upgrade
-    /// first.
-    pub needs_upgrade: bool,
     /// The new cluster has the certificate that the old one had ordered, with its key.
     pub keeps_certificate: bool,
     pub merged: Merged,
@@ -155,7 +152,6 @@ pub fn restore<'a>(
             node,
             bodies: stored,
             purpose,
-            needs_upgrade: level < level::RECOVERY_ENDS,
             keeps_certificate,
             merged,
         })

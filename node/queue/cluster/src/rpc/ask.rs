@@ -8,7 +8,7 @@ use holdfast_mail::NodeId;
 use holdfast_system::select;
 use tokio::time::sleep;
 use tonic::codegen::http;
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 use crate::handle::Replica;
@@ -75,6 +75,10 @@ impl Replica {
         };
         match tokio::time::timeout(R::TIME_MAX, asked).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
+            // A node that is starting has no function for the request yet.
+            Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                Err("it does not answer this request yet".to_owned())
+            }
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err("no answer in time".to_owned()),
         }

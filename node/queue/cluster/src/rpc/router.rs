@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_cluster_proto::bodies_server::BodiesServer;
+use holdfast_cluster_proto::conversion_server::ConversionServer;
 use holdfast_cluster_proto::members_server::{MembersServer, SERVICE_NAME};
 use holdfast_cluster_proto::raft_server::RaftServer;
 use holdfast_net::grpc::{CONNECTION_WINDOW, STREAM_WINDOW};
@@ -14,6 +15,7 @@ use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
 
+use crate::conversion::service::ConversionService;
 use crate::membership::admission::JOIN_BYTES_MAX;
 use crate::rpc::peer_auth::PeerAuth;
 use crate::rpc::peers::MESSAGE_BYTES_MAX;
@@ -22,7 +24,10 @@ use crate::rpc::service::Service;
 /// Concurrent requests on one connection. Every message that any node receives needs several.
 const STREAMS_MAX: u32 = 4096;
 
-pub(crate) fn router(service: Service) -> tonic::transport::server::Router {
+pub(crate) fn router(
+    service: Service,
+    conversions: ConversionServer<ConversionService>,
+) -> tonic::transport::server::Router {
     tonic::transport::Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
@@ -39,6 +44,7 @@ pub(crate) fn router(service: Service) -> tonic::transport::server::Router {
             BodiesServer::new(service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX),
             None,
         ))
+        .add_service(PeerAuth::before(conversions, None))
         .add_service(PeerAuth::before(
             Members::new(service.clone(), MESSAGE_BYTES_MAX),
             Some(Members::new(service, JOIN_BYTES_MAX)),

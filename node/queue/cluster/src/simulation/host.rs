@@ -72,7 +72,11 @@ pub(super) fn bare_replica(snapshot_every: u64, deliverer: Deliverer) -> Program
         };
         let listener = listener();
         spawn(async move {
-            match crate::start(options, stores, listener, None).await {
+            let started = async {
+                crate::await_conversion(&options, &stores, &listener, |_| {}).await?;
+                crate::start(options, stores, listener, None).await
+            };
+            match started.await {
                 Ok(replica) => {
                     *boot.replica.lock() = Some(replica.clone());
                     spawn(send(replica.clone(), boot.history.clone()));

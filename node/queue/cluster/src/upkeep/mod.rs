@@ -3,7 +3,6 @@
 pub(crate) mod check_timer;
 pub(crate) mod comparison;
 pub(crate) mod disk_space;
-pub(crate) mod migration;
 pub(crate) mod state_hash;
 pub(crate) mod sweeping;
 mod wipe;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::{Command, Reply, query};
+use holdfast_ledger::{Command, Reply, migration, query};
 use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -45,7 +45,8 @@ fn is_urgent(replica: &Replica) -> bool {
     }
     let (view, now) = (replica.view(), replica.time());
     let is_due = query::has_finished_mail_to_sweep(&view, now)
-        .and_then(|has_mail| Ok(has_mail || query::has_people_to_sweep(&view, now)?));
+        .and_then(|has_mail| Ok(has_mail || query::has_people_to_sweep(&view, now)?))
+        .and_then(|is_due| Ok(is_due || migration::is_rewriting(&view)?));
     is_due.unwrap_or_else(|error| {
         tracing::error!("cannot read what has expired: {error}");
         false

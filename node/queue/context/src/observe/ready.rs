@@ -1,5 +1,7 @@
 //! Writes the answer of `/readyz` in the format of Kubernetes. `node/src/readiness.rs` has the checks.
 
+use std::borrow::Cow;
+
 use axum::http::StatusCode;
 
 /// One condition for the node to be ready.
@@ -7,12 +9,12 @@ use axum::http::StatusCode;
 pub struct Check {
     pub name: &'static str,
     /// The error says what is wrong, for an operator.
-    pub outcome: Result<(), &'static str>,
+    pub outcome: Result<(), Cow<'static, str>>,
 }
 
 impl Check {
     pub fn that(name: &'static str, is_met: bool, why: &'static str) -> Self {
-        let outcome = if is_met { Ok(()) } else { Err(why) };
+        let outcome = if is_met { Ok(()) } else { Err(why.into()) };
         Self { name, outcome }
     }
 }
@@ -34,7 +36,7 @@ pub(super) fn answer(checks: &[Check], verbose: bool) -> (StatusCode, String) {
     }
     let mut text = String::new();
     for check in checks {
-        match check.outcome {
+        match &check.outcome {
             Ok(()) if verbose => text += &format!("[+]{} ok\n", check.name),
             Ok(()) => {}
             Err(why) => text += &format!("[-]{} failed: {why}\n", check.name),

@@ -147,14 +147,13 @@ fn of_domain(
     }
     // Each refused message has its own time for the next try, but they expire in order.
     let mut may_expire = true;
-    let level = query::level(view)?;
     let (refused, more) = walk(
         cursors.refused,
         |after, limit| query::refused_after(view, domain, after, limit),
         |row| {
             let is_expired = if may_expire { expiry(row)? } else { None };
             may_expire &= is_expired != Some(false);
-            let again = is_due_for_retry(policy.probation, row.retry_at, level, now);
+            let again = is_due_for_retry(policy.probation, row.retry_at, now);
             Ok((again || is_expired == Some(true)).then_some(true))
         },
     )?;

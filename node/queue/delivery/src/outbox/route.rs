@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster_proto::send_reply::Outcome;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_transport::primary::reversed::ReversedConnections;

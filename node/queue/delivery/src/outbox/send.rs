@@ -12,7 +12,7 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_cluster_proto::send_reply::Outcome as Ended;
 use holdfast_cluster_proto::send_request::What;
 use holdfast_context::history;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq};
 use holdfast_mail::answer::Subject;

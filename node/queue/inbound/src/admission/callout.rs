@@ -131,7 +131,6 @@ impl CalloutCase<'_> {
             &query::health(view, domain)?,
             query::reach(view, domain)?.as_ref(),
             was_known,
-            query::level(view)?,
             self.now,
         );
         let wants_early_bounces =

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query::Reach;
 use holdfast_ledger::{Filter, Policy, WhileUp, query};
 use holdfast_mail::content::spam_status::{self, SpamStatus};

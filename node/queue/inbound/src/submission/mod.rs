@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{Account, SendLimits};
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{KvError, KvRead, Refusal, query};
 use holdfast_mail::auth::dmarc::registered;
 use holdfast_mail::content::header_fields;
@@ -98,8 +98,8 @@ impl Rejected {
 pub struct Authorized {
     account: Account,
     is_null: bool,
-    /// The domain whose limits the message counts for. `None` while it is stored under another form of its name.
-    pub(crate) domain: Option<Domain>,
+    /// The domain whose limits the message counts for.
+    pub(crate) domain: Domain,
     pub(crate) limits: SendLimits,
     /// What is left of this hour's limit, after the recipients of the message so far.
     recipients_left: u64,
@@ -128,9 +128,9 @@ impl Authorized {
             ReversePath::Mailbox(address) => Some(&own.own_name()) == address.domain(),
         };
         let own = Vec::from_iter(account.domains.iter().filter(is_sender));
-        if own.is_empty() {
+        let Some(domain) = own.first().copied().cloned() else {
             return Err(Rejected::NotOwnDomain);
-        }
+        };
         let mut is_suspended = true;
         for domain in own {
             is_suspended = is_suspended && query::policy(&view, domain)?.suspended.is_some();
@@ -138,19 +138,16 @@ impl Authorized {
         if is_suspended {
             return Err(Rejected::Suspended);
         }
-        let domain = query::sending_domain(&view, account, from)?;
         let (limits, recipients_left) =
-            query::hourly_limits(&view, account, domain.as_ref(), cluster.time())?;
+            query::hourly_limits(&view, account, &domain, cluster.time())?;
         if size.is_some_and(|size| size > limits.bytes) {
             return Err(Rejected::LargerThanLimit);
         }
-        if let Some(domain) = &domain {
-            if query::sending_refusal(&view, domain)?.is_some() {
-                return Err(Rejected::TooMuchWaits);
-            }
-            if cluster.is_large_user(domain) {
-                return Err(Rejected::LargeUser);
-            }
+        if query::sending_refusal(&view, &domain)?.is_some() {
+            return Err(Rejected::TooMuchWaits);
+        }
+        if cluster.is_large_user(&domain) {
+            return Err(Rejected::LargeUser);
         }
         Ok(Self {
             account: account.clone(),
@@ -198,7 +195,7 @@ impl Authorized {
 
     fn counts(&self, view: &dyn KvRead, to: &Address) -> Result<bool, KvError> {
         let to = to.domain().map(|it| names::stored(view, it)).transpose()?;
-        query::counts_as_sent(view, &self.account, self.domain.as_ref(), to.as_ref())
+        query::counts_as_sent(view, &self.account, to.as_ref())
     }
 
     /// `content` begins with the whole header section. Returns the content as it is stored and signed: without Bcc
@@ -288,7 +285,7 @@ pub async fn no_room(
     size: u64,
 ) -> Option<NoRoom> {
     // Mail within the sending domain counts for its sending quota.
-    if authorized.is_some_and(|it| it.domain.as_ref() == Some(domain)) {
+    if authorized.is_some_and(|it| it.domain == *domain) {
         return None;
     }
     if cluster.is_large_user(owner) {

@@ -151,7 +151,7 @@ impl Transaction<'_> {
             return cluster.has_room();
         }
         let is_large_user = |domain: &Domain| cluster.is_large_user(domain);
-        let is_stopped = match self.authorized.as_ref().and_then(|it| it.domain.as_ref()) {
+        let is_stopped = match self.authorized.as_ref().map(|it| &it.domain) {
             Some(sender) => is_large_user(sender),
             None => {
                 BTreeSet::from_iter(self.recipients.iter().filter_map(|to| to.address.domain()))

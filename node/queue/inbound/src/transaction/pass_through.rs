@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::acceptor::{Earlier, Message};
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::round::ServerRecord;
 use holdfast_ledger::{Probation, WhileUp};
@@ -237,7 +237,7 @@ impl Transaction<'_> {
         }
         let domain = primary.domain();
         // A node that stops may be gone before the primary answers, and then the sender gets no answer.
-        if *self.closing.borrow() || !Box::pin(message.begin_pass(domain)).await {
+        if *self.closing.borrow() || !Box::pin(message.begin_pass()).await {
             return false;
         }
         let domain = domain.clone();

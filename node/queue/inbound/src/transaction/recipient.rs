@@ -1,6 +1,6 @@
 //! RCPT: which recipients are accepted, and why the others are rejected.
 
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, WhileUp};
 use holdfast_mail::{Address, Domain, Recipient};

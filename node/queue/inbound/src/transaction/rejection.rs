@@ -110,7 +110,7 @@ impl Transaction<'_> {
 
     /// The sending domain of an account's message. With the null sender, nothing else shows its owner.
     pub(super) fn sent_by(&self) -> String {
-        let domain = self.authorized.as_ref().and_then(|it| it.domain.as_ref());
+        let domain = self.authorized.as_ref().map(|it| &it.domain);
         domain.map_or_else(String::new, ToString::to_string)
     }
 

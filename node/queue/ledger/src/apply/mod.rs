@@ -7,7 +7,9 @@ use std::time::Duration;
 use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
-use crate::{Batch, Command, Effect, Kv, KvError, Refusal, Reply, Seq, level, query, row, tables};
+use crate::{
+    Batch, Command, Effect, Kv, KvError, Refusal, Reply, Seq, level, migration, query, row, tables,
+};
 
 /// The version of the stored rows. A node refuses to apply entries to a state with a newer version.
 pub const FORMAT: u32 = 1;
@@ -61,13 +63,14 @@ impl Logged {
 }
 
 /// Applies one entry of the log. Logged time never runs back: if the proposer's clock is behind, the time of the
-/// earlier entries counts.
+/// earlier entries counts. An entry below [`level::PREVIOUS`] is an error, and writes nothing.
 pub fn apply_batch(
     kv: &mut dyn Kv,
     index: u64,
     batch: &Batch,
     effects: &mut Vec<Effect>,
 ) -> Result<Vec<Reply>, KvError> {
+    check_level(kv, batch)?;
     let at = advance_clock(kv, batch.at)?;
     (0..)
         .zip(&batch.commands)
@@ -125,10 +128,10 @@ impl<'a> Tx<'a> {
     pub(crate) fn apply(&mut self, command: &Command) -> Result<Reply, KvError> {
         let needed = match command {
             // An Audited is checked when its inner command is applied. RaiseLevel is what raises the level.
-            Command::Audited { .. } | Command::RaiseLevel { .. } => level::FIRST,
+            Command::Audited { .. } | Command::RaiseLevel { .. } => level::PREVIOUS,
             other => other.level(),
         };
-        if needed > level::FIRST && needed > query::level(self.kv)? {
+        if needed > level::PREVIOUS && needed > query::level(self.kv)? {
             return refuse(Refusal::NotFinalized);
         }
         command.carry_out(self)
@@ -158,8 +161,27 @@ impl<'a> Tx<'a> {
     }
 }
 
+/// This version lacks the rules of older levels, so it would compute another state than the nodes that had them.
+fn check_level(kv: &dyn Kv, batch: &Batch) -> Result<(), KvError> {
+    let first_level = || {
+        batch.commands.iter().find_map(|command| match command {
+            Command::Bootstrap { level, .. } => Some(*level),
+            _ => None,
+        })
+    };
+    match query::recorded_level(kv)?.or_else(first_level) {
+        Some(found) if found < level::PREVIOUS => Err(KvError(format!(
+            "this node was given entries of an older feature level ({found}), and this version \
+             applies those from level {} on; nothing was changed; start the node again, so that it \
+             gets a snapshot",
+            level::PREVIOUS
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Sets the logged time to `at`, unless it is later already.
-fn advance_clock(kv: &mut dyn Kv, at: Timestamp) -> Result<Timestamp, KvError> {
+pub(crate) fn advance_clock(kv: &mut dyn Kv, at: Timestamp) -> Result<Timestamp, KvError> {
     let clock: Option<proto::ClockRow> = row::get(kv, tables::CLOCK)?;
     if let Some(clock) = &clock {
         if clock.format > FORMAT {
@@ -172,10 +194,14 @@ fn advance_clock(kv: &mut dyn Kv, at: Timestamp) -> Result<Timestamp, KvError> {
         if clock.at_ms >= at.0 && !mutant("time-runs-back") {
             return Ok(Timestamp(clock.at_ms));
         }
+        if clock.is_stopped {
+            migration::waiting::extend_lifetimes(kv, at.since(Timestamp(clock.at_ms)))?;
+        }
     }
     let moved = proto::ClockRow {
         format: FORMAT,
         at_ms: at.0,
+        is_stopped: false,
     };
     row::put(kv, tables::CLOCK, &moved);
     Ok(at)
@@ -183,4 +209,52 @@ fn advance_clock(kv: &mut dyn Kv, at: Timestamp) -> Result<Timestamp, KvError> {
 
 pub(crate) fn refuse(refusal: Refusal) -> Result<Reply, KvError> {
     Ok(Reply::Refused(refusal))
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::NodeId;
+
+    use super::*;
+    use crate::{Member, MemoryKv};
+
+    fn enter(kv: &mut MemoryKv, command: Command) -> Result<Vec<Reply>, KvError> {
+        let batch = Batch {
+            at: Timestamp(7),
+            commands: vec![command],
+        };
+        apply_batch(kv, 1, &batch, &mut Vec::new())
+    }
+
+    fn bootstrap(level: u32) -> Command {
+        Command::Bootstrap {
+            cluster_id: [1; 16],
+            ca_certificate: Vec::new(),
+            ca_key: Vec::new(),
+            first: Member {
+                id: NodeId(1),
+                ..Member::from_proto(proto::Member::default())
+            },
+            level,
+        }
+    }
+
+    #[test]
+    fn the_first_entry_of_an_older_cluster_writes_nothing() {
+        let mut kv = MemoryKv::new();
+        let error = enter(&mut kv, bootstrap(level::PREVIOUS - 1)).unwrap_err();
+        assert!(error.0.contains("snapshot"), "{error}");
+        assert_eq!(kv, MemoryKv::new());
+        assert!(enter(&mut kv, bootstrap(level::PREVIOUS)).is_ok());
+    }
+
+    #[test]
+    fn no_entry_is_applied_to_a_state_of_an_older_level() {
+        let mut kv = MemoryKv::new();
+        let level = level::PREVIOUS - 1;
+        row::put(&mut kv, tables::LEVEL, &proto::LevelRow { level });
+        let before = kv.clone();
+        assert!(enter(&mut kv, Command::Sweep).is_err());
+        assert_eq!(kv, before);
+    }
 }

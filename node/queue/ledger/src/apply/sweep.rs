@@ -8,7 +8,7 @@ use crate::mail::accept::tombstone;
 use crate::mail::notification::{pending_dsn, receivers};
 use crate::mail::recipients::import;
 use crate::mail::{finished, lease, verify_cache};
-use crate::{KvError, Reply, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, Tx, query, row, tables};
+use crate::{KvError, Reply, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, Tx, migration, query, row, tables};
 
 pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
     if query::is_rehearsal(tx.kv)? {
@@ -24,6 +24,7 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
     let more = inbox::settle::sweep(tx)? || more;
     let more = inbox::leavers::sweep(tx.kv)? || more;
     let more = sent_list::sweep(tx.kv, tx.now)? || more;
+    let more = migration::rewrite::step(tx)? || more;
     receivers::sweep(tx.kv, tx.now)?;
     plan::apply::sweep(tx.kv, tx.now)?;
     if !more {

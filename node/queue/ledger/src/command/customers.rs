@@ -102,7 +102,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { with_inbox_commands
     audit of domain: "cancelled".to_owned();
     apply: |tx| cancellation::apply::begin(tx, domain);
 
-    /// Removes a cancelled domain whose time is over, and which has no open mail. From level 8 on, it is retired if it
+    /// Removes a cancelled domain whose time is over, and which has no open mail. It is retired if it
     /// has undelivered finished mail.
     EndCancellation = "end_cancellation" {
         domain: Domain,

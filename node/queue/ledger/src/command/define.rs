@@ -104,6 +104,7 @@ macro_rules! define_commands {
                     $(Verb::$verb(wire) $(| Verb::$alias(wire))? => {
                         define_commands!(@decode wire $verb [$($($field)*)?] $($form)?)
                     })*
+                    retired_verbs!() => return Err(Undecodable::retired("command")),
                 })
             }
         }

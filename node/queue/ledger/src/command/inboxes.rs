@@ -101,28 +101,6 @@ macro_rules! with_inbox_commands { ($($earlier:tt)*) => { with_sign_on_commands!
     audit of domain: format!("links to inboxes prolonged until {}", until.minute());
     apply: |tx| inbox::keys::prolong_keys(tx, domain, *until);
 
-    /// Set each inbox's aliases, and the aliases that it may send as. Each string is a list, separated by spaces.
-    SetInboxNames = "set_inbox_names" {
-        domain: Domain,
-        names: Vec<String>,
-        aliases: Vec<String>,
-        writes_as: Vec<String>,
-    }
-    body: None; repeat: Repeat::Safe;
-    audit of domain: format!("aliases and groups changed for the inboxes of {}", names.join(", "));
-    apply: |tx| inbox::apply::set_names(tx.kv, domain, names, aliases, writes_as);
-
-    /// Set the addresses that links are mailed to; empty removes one. A late duplicate proposal would undo a removal.
-    SetPrivateAddresses = "set_private_addresses" {
-        domain: Domain,
-        account: String,
-        names: Vec<String>,
-        addresses: Vec<String>,
-    }
-    body: None; repeat: Repeat::Never;
-    audit of domain: format!("private addresses changed for the inboxes of {}", names.join(", "));
-    apply: |tx| inbox::apply::set_private_addresses(tx, domain, account, names, addresses);
-
     /// Ask these people to confirm their private addresses. The proposer then mails the code of each hash to the work
     /// mailbox.
     RequestAddressConfirmations = "request_address_confirmations" {

@@ -430,14 +430,6 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: None; repeat: Repeat::Safe;
     apply: |tx| health::keep_refused_mail(tx, domain, Timestamp(*since_ms), Timestamp(*until_ms));
 
-    /// The domain's primary has accepted a message that a node of 0.4.0 has passed through.
-    NotePassed = "note_passed" {
-        domain: Domain,
-        node: NodeId,
-    }
-    body: None; repeat: Repeat::Safe;
-    apply: |tx| level8::note_passed(tx, domain, *node);
-
     /// The server was replaced. Its probation begins again, as after an outage.
     RestartProbation = "restart_probation" {
         domain: Domain,

@@ -242,7 +242,7 @@ macro_rules! with_member_commands { ($($earlier:tt)*) => { with_customer_command
     apply: |tx| shared_settings::set(tx, postmaster.as_deref(), portal_url.as_deref(), *if_unset);
 
     /// The first entry of a cluster.
-    Bootstrap = "bootstrap" encoded by bootstrap {
+    Bootstrap = "bootstrap" {
         cluster_id: [u8; 16],
         ca_certificate: Vec<u8>,
         ca_key: Vec<u8>,

@@ -32,7 +32,6 @@ use crate::customers::{
     outage_mail, plan, server_change, signing, source, suspension, zone,
 };
 use crate::mail::accept::{cancel, repeated_message};
-use crate::mail::domain::merge;
 use crate::mail::finished::Rank;
 use crate::mail::lease::bounce_sender;
 use crate::mail::message::damage;
@@ -43,14 +42,15 @@ use crate::mail::probation::health;
 use crate::mail::queue::{dispose, review};
 use crate::mail::recipients::{import, lost_names};
 use crate::mail::{
-    accept, domain, finished, grace, lease, level8, outage, outcome, pause, recipients,
-    verify_cache,
+    accept, domain, finished, grace, lease, outage, outcome, pause, recipients, verify_cache,
 };
 use crate::members::acme::AcmeChange;
 use crate::members::alarm::{self, Alarm};
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, kind_name};
 use crate::members::readiness::{self, Remark};
 use crate::members::{access, acme, apply as membership, authority, drill, duty, shared_settings};
+use crate::migration::mail::merge;
+use crate::migration::mail::retired::retired_verbs;
 use crate::wire::custom;
 use crate::wire::field::Field;
 use crate::{

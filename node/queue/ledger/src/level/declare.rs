@@ -1,12 +1,13 @@
 //! Declares feature levels so that the compiler rejects a command, a field or a variant that has none.
 //!
-//! In `Self::Dispose: FIRST(domain, how), FATES(states);` the first group has the level that introduced the command or
-//! type, and its fields at that time. **A new field goes into a new group**, whose level is needed only if the field
-//! is set. The field's value can need a higher level: its type decides that, or the expression in `field = level`.
+//! In `Self::Flush: PREVIOUS(domain, via), SOME_FEATURE(reason);` the first group has the level of the command or type.
+//! `PREVIOUS` stands for all that the previous release knows. **A new field goes into a new group**, whose level is
+//! needed only if the field is set. The field's value can need a higher level: its type decides that, or the expression
+//! in `field = level`.
 //!
 //! The error "pattern requires `..`" in this file means that a field has no level yet. Do not add `..`.
 
-use super::FIRST;
+use super::PREVIOUS;
 
 /// A value that can be in a command.
 pub(super) trait NeedsLevel {
@@ -16,13 +17,13 @@ pub(super) trait NeedsLevel {
 
 impl<T: NeedsLevel> NeedsLevel for Option<T> {
     fn needs(&self) -> u32 {
-        self.as_ref().map_or(FIRST, T::needs)
+        self.as_ref().map_or(PREVIOUS, T::needs)
     }
 }
 
 impl<T: NeedsLevel> NeedsLevel for Vec<T> {
     fn needs(&self) -> u32 {
-        self.iter().map(T::needs).fold(FIRST, u32::max)
+        self.iter().map(T::needs).fold(PREVIOUS, u32::max)
     }
 }
 
@@ -48,12 +49,12 @@ macro_rules! fields {
         impl NeedsLevel for $type {
             fn needs(&self) -> u32 {
                 match self {$(
-                    $($path)::+ { $($field,)* $($($added,)*)* } => FIRST.max($first)
+                    $($path)::+ { $($field,)* $($($added,)*)* } => PREVIOUS.max($first)
                         $(.max(fields!(@value $field $($level)?)))*
                         $($(.max(if declare::is_set($added) {
                             fields!(@value $added $($added_level)?).max($later)
                         } else {
-                            FIRST
+                            PREVIOUS
                         }))*)*,
                 )*}
             }
@@ -79,7 +80,7 @@ macro_rules! scalars {
     ($($type:ty),*) => {$(
         impl NeedsLevel for $type {
             fn needs(&self) -> u32 {
-                FIRST
+                PREVIOUS
             }
         }
     )*};

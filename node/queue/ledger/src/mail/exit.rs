@@ -3,8 +3,6 @@
 //! The entry that ends a recipient also has all that follows: the counts and, where they are due, the pending
 //! notification and the row of finished mail. Lists, usage, metrics and events read these, and so agree.
 //! `Effect::Ended` announces only undelivered recipients and changed fates.
-//!
-//! Below level 6 there are no rows of finished mail and no counts of fates.
 
 use std::time::Duration;
 
@@ -111,8 +109,7 @@ pub(crate) fn end(
     envelope: &Envelope,
     endings: &[Ending],
 ) -> Result<Vec<Fate>, KvError> {
-    let fate_of = |ending| fate_of(envelope, ending, books.level);
-    let fates: Vec<Fate> = endings.iter().map(fate_of).collect();
+    let fates: Vec<Fate> = endings.iter().map(|it| fate_of(envelope, it)).collect();
     notify(tx, books, envelope, endings, &fates)?;
     if let [only] = endings {
         report::settle_if_bounce(tx, envelope, &only.how)?;
@@ -133,8 +130,7 @@ pub(crate) fn end(
         all.any(|it| matches!(it.how, EndReason::Failed { cause, .. } if cause == wanted))
     };
     if has(Cause::Expired) || has(Cause::Refused) {
-        let is_spam = books.level >= level::ANSWER_LOG
-            && envelope.proof() != Proof::Authenticated
+        let is_spam = envelope.proof() != Proof::Authenticated
             && !endings.iter().any(|it| it.how.is_alarm())
             && !mutant("spam-makes-a-digest");
         books.undelivered.messages += 1;
@@ -148,7 +144,7 @@ pub(crate) fn end(
     let mut listed = Vec::new();
     let mut content_kept = Duration::ZERO;
     for (ending, fate) in endings.iter().zip(&fates) {
-        let raises_alert = !ending.how.is_routine() && !fate.is_dismissed_at(books.level);
+        let raises_alert = !ending.how.is_routine();
         fate::count(&mut books.fates, fate, raises_alert);
         let kept = match ending.how {
             EndReason::Delivered if keep_delivered.is_zero() && !stays_listed => continue,
@@ -188,7 +184,7 @@ pub(crate) fn end(
         (content_kept.max(books.policy.keep_finished)).max(KEEP_FINISHED_DEFAULT)
     };
     let now = books.now;
-    let is_kept = books.has_fates() && !mutant("finished-mail-is-not-kept");
+    let is_kept = !mutant("finished-mail-is-not-kept");
     let new = Finished {
         seq,
         message: envelope.id,
@@ -212,9 +208,7 @@ pub(crate) fn end(
         listed_until: now.plus(listed_for),
     };
     emit_ended(&books.owner, &new, undelivered, tx.effects);
-    if books.has_fates() {
-        finished::apply::add(tx.kv, &books.owner, new)?;
-    }
+    finished::apply::add(tx.kv, &books.owner, new)?;
     Ok(fates)
 }
 
@@ -227,7 +221,7 @@ fn ended(books: &Books<'_>, envelope: &Envelope, ending: &Ending, fate: &Fate) -
         at: books.now,
         reply: ending.answer.reply.clone(),
         is_spam: ending.answer.spam,
-        is_dismissed: fate.is_dismissed_at(books.level),
+        is_dismissed: false,
         is_routine: ending.how.is_routine(),
         is_unanswered: false,
     }
@@ -255,7 +249,7 @@ fn stays_listed(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<b
         && query::finished_counts(kv, &books.owner)?.delivered < limit)
 }
 
-fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
+fn fate_of(envelope: &Envelope, ending: &Ending) -> Fate {
     let answer = &ending.answer;
     let cause = match &ending.how {
         EndReason::Delivered => return Fate::Delivered,
@@ -265,7 +259,7 @@ fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
         EndReason::Erased => return Fate::Discarded { by: String::new() },
         EndReason::Failed { cause, .. } => *cause,
     };
-    match Silence::after(envelope, answer, cause, level) {
+    match Silence::after(envelope, answer, cause) {
         Some(why) => Fate::Dropped { cause, why },
         None => Fate::Bounced {
             cause,
@@ -290,7 +284,7 @@ fn notify(
             // Settle has withdrawn its delay notice.
             EndReason::Delivered => {}
             EndReason::Discarded { .. } | EndReason::Deleted { .. } | EndReason::Erased => {
-                not_late.extend(books.has_fates().then_some(answer.recipient));
+                not_late.push(answer.recipient);
             }
             EndReason::Failed {
                 reason,
@@ -330,8 +324,7 @@ pub(crate) fn revise(
             all.push(to.recipient);
             if !is_same_state {
                 fates.reopened += 1;
-                let raises_alert = !to.is_routine && !to.fate.is_dismissed_at(query::level(tx.kv)?);
-                fate::count(&mut fates, &to.fate, raises_alert);
+                fate::count(&mut fates, &to.fate, !to.is_routine);
                 (to.at, to.is_dismissed) = (tx.now, false);
                 changed.push(to.clone());
             }

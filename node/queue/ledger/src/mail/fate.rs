@@ -10,8 +10,6 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Envelope, Proof, dsn, mutant};
 use holdfast_proto::ledger as proto;
 
-use crate::level;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub enum State {
@@ -52,13 +50,10 @@ impl State {
         self.into()
     }
 
-    /// The state with this word. Words of older versions count too.
+    /// The state with this keyword, in any letter case.
     pub fn named(word: &str) -> Option<Self> {
-        match word.to_ascii_lowercase().as_str() {
-            "held" => Some(Self::Queued),
-            "aside" | "kept_back" | "kept back" => Some(Self::OnHold),
-            word => (Self::OPEN.into_iter().chain(Self::FINISHED)).find(|it| it.word() == word),
-        }
+        let mut all = Self::OPEN.into_iter().chain(Self::FINISHED);
+        all.find(|state| state.word().eq_ignore_ascii_case(word))
     }
 
     /// The title of a list.
@@ -94,15 +89,6 @@ impl State {
             Self::Bounced => counts.bounced,
             Self::Dropped => counts.dropped,
             Self::Discarded => counts.discarded,
-        }
-    }
-
-    /// The word in older interfaces, which must not change.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Queued => "held",
-            Self::OnHold => "kept back",
-            other => other.word(),
         }
     }
 }
@@ -205,11 +191,6 @@ impl Fate {
             }
         )
     }
-
-    /// Whether the fate is stored as dismissed: below level 7, an expired redelivery raises no alert.
-    pub(crate) fn is_dismissed_at(&self, level: u32) -> bool {
-        self.is_expired_redelivery() && level < level::MISSED_REDELIVERIES
-    }
 }
 
 /// For people: "dropped: it expired; the sender was not notified (…)".
@@ -241,13 +222,12 @@ impl fmt::Display for Cause {
 
 impl Silence {
     /// Why the sender would not be notified if this recipient failed now. `None`: it would be. `is_spam`: the
-    /// primary's last answer was a refusal as spam. `level` is the cluster's feature level.
+    /// primary's last answer was a refusal as spam.
     pub fn for_recipient(
         envelope: &Envelope,
         recipient: u32,
         cause: Cause,
         is_spam: bool,
-        level: u32,
     ) -> Option<Self> {
         let to = envelope.recipients.get(recipient as usize);
         if !to.is_some_and(|to| dsn::is_due(&envelope.reverse_path, to, Kind::Failed)) {
@@ -259,7 +239,7 @@ impl Silence {
         }
         if cause == Cause::ByHand {
             None
-        } else if is_forged(envelope, level) {
+        } else if is_forged(envelope) {
             Some(Self::Forged)
         } else {
             (is_spam && envelope.proof() == Proof::Unknown).then_some(Self::Spam)
@@ -267,16 +247,11 @@ impl Silence {
     }
 
     /// Like [`Self::for_recipient`], for a recipient with this last answer. A failed redelivery causes no second bounce.
-    pub(crate) fn after(
-        envelope: &Envelope,
-        answer: &proto::Answer,
-        cause: Cause,
-        level: u32,
-    ) -> Option<Self> {
+    pub(crate) fn after(envelope: &Envelope, answer: &proto::Answer, cause: Cause) -> Option<Self> {
         match answer.before() {
             proto::State::Delivered => Some(Self::DeliveredBefore),
             proto::State::Bounced => None,
-            _ => Self::for_recipient(envelope, answer.recipient, cause, answer.spam, level),
+            _ => Self::for_recipient(envelope, answer.recipient, cause, answer.spam),
         }
     }
 
@@ -307,12 +282,12 @@ impl fmt::Display for Silence {
     }
 }
 
-/// Whether the sender gets no notifications. Below level 6, that is every sender who is not authenticated.
-pub(crate) fn is_forged(envelope: &Envelope, level: u32) -> bool {
+/// Whether the sender gets no notifications.
+pub(crate) fn is_forged(envelope: &Envelope) -> bool {
     match envelope.proof() {
         Proof::Authenticated => false,
         Proof::Forged => true,
-        Proof::Unknown | Proof::DnsFailed => level < level::FATES || mutant("unknown-is-forged"),
+        Proof::Unknown | Proof::DnsFailed => mutant("unknown-is-forged"),
     }
 }
 

@@ -1,15 +1,13 @@
 //! The queue: domains, and their messages from acceptance to the exit.
 
 pub(crate) mod accept;
-pub mod domain;
+pub(crate) mod domain;
 pub(crate) mod exit;
 pub(crate) mod fate;
 pub(crate) mod finished;
 pub(crate) mod grace;
 pub(crate) mod lease;
 pub(crate) mod leaving;
-pub(crate) mod level8;
-pub(crate) mod level9;
 pub(crate) mod message;
 pub(crate) mod notification;
 pub(crate) mod outage;

@@ -7,11 +7,10 @@ use holdfast_mail::{NodeId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::duty;
-use crate::customers::erasure;
+use crate::customers::{erasure, usage};
 use crate::mail::lease::{self, bounce_sender};
 use crate::{
-    Effect, Kv, KvError, Member, Refusal, Reply, Seq, TOKENS_MAX, Tx, level, query, refuse, row,
-    tables,
+    Effect, Kv, KvError, Member, Refusal, Reply, Seq, TOKENS_MAX, Tx, query, refuse, row, tables,
 };
 
 pub(crate) fn bootstrap(
@@ -32,7 +31,8 @@ pub(crate) fn bootstrap(
         ..proto::ClusterRow::default()
     };
     row::put(tx.kv, tables::CLUSTER, &cluster);
-    duty::set_level(tx, level)?;
+    duty::set_level(tx.kv, level);
+    usage::apply::begin(tx.kv, tx.now)?;
     row::put(tx.kv, &tables::member(first.id), &first.to_proto());
     tx.effects.push(Effect::MembersChanged);
     Ok(Reply::Done)
@@ -114,7 +114,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, member: &Member) -> Result<Reply, KvError>
         return refuse(Refusal::NameTaken);
     }
     if known.smtp_name != member.smtp_name {
-        remember_name(tx.kv, known)?;
+        remember_name(tx.kv, known);
     }
     if known != member {
         row::put(tx.kv, &tables::member(member.id), &member.to_proto());
@@ -136,7 +136,7 @@ pub(crate) fn remove(tx: &mut Tx<'_>, node: NodeId) -> Result<Reply, KvError> {
     }
     lease::apply::end_all_of(tx, node)?;
     bounce_sender::release_of(tx.kv, node)?;
-    remember_name(tx.kv, member)?;
+    remember_name(tx.kv, member);
     tx.kv.delete(&tables::member(node));
     tx.kv.delete(&tables::trusting(node));
     tx.kv.delete(&tables::drained(node));
@@ -152,9 +152,8 @@ pub(crate) fn remove(tx: &mut Tx<'_>, node: NodeId) -> Result<Reply, KvError> {
 
 /// Records the member's `smtp.name` as a former name. Customers' MX records may still have that name, and a stranger
 /// may get its address.
-pub(crate) fn remember_name(kv: &mut dyn Kv, member: &Member) -> Result<(), KvError> {
-    if query::level(kv)? >= level::MX_NAMES && !member.smtp_name.is_empty() {
+pub(crate) fn remember_name(kv: &mut dyn Kv, member: &Member) {
+    if !member.smtp_name.is_empty() {
         kv.put(&tables::former_name(&member.smtp_name), &[]);
     }
-    Ok(())
 }

@@ -3,9 +3,7 @@
 use holdfast_mail::NodeId;
 use holdfast_proto::ledger as proto;
 
-use crate::customers::{outage_mail, source, usage};
-use crate::level::{LASTING_PREPARATION, USAGE_WITHOUT_PLANS};
-use crate::{Effect, KvError, Refusal, Reply, Tx, query, refuse, row, tables};
+use crate::{Effect, Kv, KvError, Refusal, Reply, Tx, migration, query, refuse, row, tables};
 
 pub(crate) fn set_drained(tx: &mut Tx<'_>, node: NodeId, drained: bool) -> Result<Reply, KvError> {
     if !row::exists(tx.kv, &tables::member(node))? {
@@ -38,24 +36,13 @@ pub(crate) fn raise_level(tx: &mut Tx<'_>, level: u32, asked: &[NodeId]) -> Resu
     if !members.iter().all(|member| asked.contains(&member.id)) {
         return refuse(Refusal::TryAgain);
     }
-    let old = query::level(tx.kv)?;
-    if level > old {
-        if (old + 1..=level).contains(&LASTING_PREPARATION) {
-            source::apply::end_lapsed_feeds(tx.kv)?;
-            outage_mail::apply::turn_off_lapsed(tx.kv)?;
-        }
-        set_level(tx, level)?;
+    if level > query::level(tx.kv)? {
+        set_level(tx.kv, level);
+        migration::rewrite::begin(tx.kv);
     }
     Ok(Reply::Done)
 }
 
-pub(crate) fn set_level(tx: &mut Tx<'_>, level: u32) -> Result<(), KvError> {
-    // At level 1 there is no row, as before there were levels. So every version writes the same rows.
-    if level > 1 {
-        row::put(tx.kv, tables::LEVEL, &proto::LevelRow { level });
-    }
-    if level >= USAGE_WITHOUT_PLANS {
-        usage::apply::begin(tx.kv, tx.now)?;
-    }
-    Ok(())
+pub(crate) fn set_level(kv: &mut dyn Kv, level: u32) {
+    row::put(kv, tables::LEVEL, &proto::LevelRow { level });
 }

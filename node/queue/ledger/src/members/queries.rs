@@ -7,7 +7,7 @@ use holdfast_mail::{NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::row::unreadable;
-use crate::{KvError, KvRead, Member, level, row, tables, wire};
+use crate::{KvError, KvRead, Member, level, migration, row, tables, wire};
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterRecord {
@@ -52,7 +52,7 @@ pub fn level(kv: &dyn KvRead) -> Result<u32, KvError> {
 pub fn recorded_level(kv: &dyn KvRead) -> Result<Option<u32>, KvError> {
     match row::get::<proto::LevelRow>(kv, tables::LEVEL)? {
         Some(row) => Ok(Some(row.level)),
-        None => Ok(row::exists(kv, tables::CLUSTER)?.then_some(level::FIRST)),
+        None => migration::customers::level_without_row(kv),
     }
 }
 

@@ -52,7 +52,7 @@
 //! | 36   | audit            | seq                  | `AuditRow`          | enough newer ones exist |
 //! | 38   | audited sign-ins | seq                  | `AuditRow`          | enough newer ones exist |
 //! | 39   | audit of         | table account 00 seq | `AuditOfRow`        | its row in that table goes |
-//! | 37   | on hold          | domain 00 seq        | `QueueRow`          | it is released, deleted or ended; below level 6 also deleted mail |
+//! | 37   | on hold          | domain 00 seq        | `QueueRow`          | it is released, deleted or ended |
 //! | 3d   | deleted          | domain 00 seq        | `QueueRow`          | it is undeleted or ended |
 //! | 3a   | finished         | domain 00 seq        | `FinishedRow`       | Sweep, once its time is over; redelivery; RemoveDomain |
 //! | 3b   | finished by time | rank time seq domain 00 | none             | its row changes |
@@ -106,6 +106,7 @@
 //! | 65   | skipped domains  |                      | `SkippedDomainsRow` | for ever |
 //! | 66   | feeds            | server               | `FeedRow`           | for ever |
 //! | 67   | fed lists        | domain 00            | `FedListRow`        | ForgetFedList, or RemoveDomain |
+//! | 68   | rewriting        |                      | `RewritingRow`      | no row has an older shape |
 //! | 70   | erasing          | domain 00            | `ErasingRow`        | the last ContinueErasure |
 //! | 71   | erased           | domain 00            | `ErasedRow`         | for ever: a node that was away needs the name |
 //! | 72   | wiped            | node                 | `LogPointRow`       | RemoveMember |
@@ -159,11 +160,11 @@ pub(crate) const DOMAINS: &[u8] = &[0x20];
 pub(crate) const COUNTS: &[u8] = &[0x21];
 pub(crate) const LEASES: &[u8] = &[0x22];
 const POLICIES: &[u8] = &[0x23];
-const HEALTH: &[u8] = &[0x24];
-const ROUNDS: &[u8] = &[0x5f];
+pub(crate) const HEALTH: &[u8] = &[0x24];
+pub(crate) const ROUNDS: &[u8] = &[0x5f];
 pub(crate) const LISTED: &[u8] = &[0x25];
 pub(crate) const VERIFY_CACHE: &[u8] = &[0x26];
-const REACH: &[u8] = &[0x27];
+pub(crate) const REACH: &[u8] = &[0x27];
 pub(crate) const PLANS: &[u8] = &[0x28];
 /// The row with exactly this key has the beginning of the usage count.
 pub(crate) const USAGE: &[u8] = &[0x29];
@@ -195,7 +196,7 @@ const SENT: &[u8] = &[0x43];
 pub(crate) const FINGERPRINTS: &[u8] = &[0x44];
 pub(crate) const NOTIFIED: &[u8] = &[0x45];
 pub(crate) const ZONES: &[u8] = &[0x46];
-const OUTAGES: &[u8] = &[0x47];
+pub(crate) const OUTAGES: &[u8] = &[0x47];
 pub(crate) const OUTAGE_MAILS: &[u8] = &[0x84];
 pub(crate) const OUTAGE_CURVES: &[u8] = &[0x85];
 const ANNOUNCED: &[u8] = &[0x48];
@@ -224,7 +225,7 @@ pub(crate) const WAITING_OUTSIDE: &[u8] = &[0x7b];
 pub(crate) const CANCELLED: &[u8] = &[0x7c];
 pub(crate) const MAILED: &[u8] = &[0x7d];
 pub(crate) const RETIRED: &[u8] = &[0x7e];
-const SET_ASIDE: &[u8] = &[0x7f];
+pub(crate) const SET_ASIDE: &[u8] = &[0x7f];
 pub(crate) const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
@@ -250,6 +251,7 @@ pub(crate) const ACME: &[u8] = &[0x59];
 pub(crate) const ACME_ANSWERS: &[u8] = &[0x5a];
 pub(crate) const ACME_ISSUED: &[u8] = &[0x5b];
 pub(crate) const LEVEL: &[u8] = &[0x50];
+pub(crate) const REWRITING: &[u8] = &[0x68];
 pub(crate) const DRAINED: &[u8] = &[0x51];
 
 /// The tables with a domain's settings, and with what is known about its primary. The number of listed names is

@@ -98,6 +98,13 @@ pub(crate) fn domain_and_name(key: &[u8]) -> Result<(Domain, &str), KvError> {
     Ok((domain_of(domain)?, name))
 }
 
+/// The key that a row had before its domain was retired.
+pub(crate) fn set_aside_key_of(key: &[u8]) -> Result<&[u8], KvError> {
+    let end = key.iter().position(|byte| *byte == DOMAIN_END);
+    end.and_then(|end| key.get(end + 1..))
+        .ok_or_else(|| unreadable(key))
+}
+
 /// The message and the kind of a pending notification.
 pub(crate) fn pending_dsn_about(key: &[u8]) -> Result<(MessageId, Kind), KvError> {
     let (kind, rest) = key.split_last().ok_or_else(|| unreadable(key))?;

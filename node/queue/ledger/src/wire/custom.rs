@@ -18,43 +18,7 @@ pub(crate) mod receive {
     }
 }
 
-pub(crate) mod bootstrap {
-    use holdfast_proto::ledger as proto;
-    use holdfast_proto::ledger::command::Verb;
-
-    use crate::wire::field::Field;
-    use crate::{Command, Member, Undecodable, level};
-
-    pub(crate) fn to_wire(
-        cluster_id: &[u8; 16],
-        ca_certificate: &Vec<u8>,
-        ca_key: &Vec<u8>,
-        first: &Member,
-        level: &u32,
-    ) -> Verb {
-        Verb::Bootstrap(proto::Bootstrap {
-            cluster_id: cluster_id.to_wire(),
-            ca_certificate: ca_certificate.to_wire(),
-            ca_key: ca_key.to_wire(),
-            first: first.to_wire(),
-            // Level 1 is encoded by leaving the field out.
-            level: if *level > 1 { *level } else { 0 },
-        })
-    }
-
-    pub(crate) fn from_wire(bootstrap: proto::Bootstrap) -> Result<Command, Undecodable> {
-        Ok(Command::Bootstrap {
-            cluster_id: Field::from_wire("cluster id", bootstrap.cluster_id)?,
-            ca_certificate: Field::from_wire("certificate", bootstrap.ca_certificate)?,
-            ca_key: Field::from_wire("key", bootstrap.ca_key)?,
-            first: Field::from_wire("first member", bootstrap.first)?,
-            level: level::known(bootstrap.level.max(1))?,
-        })
-    }
-}
-
-/// A route that takes mail for hosts below the domain has a verb of its own: an older node that ignored the field would
-/// refuse mail that others accepted.
+/// A route that takes mail for hosts below the domain has a verb of its own.
 pub(crate) mod set_route {
     use holdfast_mail::Domain;
     use holdfast_proto::ledger as proto;

@@ -34,6 +34,12 @@ impl Undecodable {
         Self(format!("a {what} is of a kind this version does not know"))
     }
 
+    pub(crate) fn retired(what: &str) -> Self {
+        Self(format!(
+            "a {what} is of an older feature level than this version applies"
+        ))
+    }
+
     pub(crate) fn field(name: &str) -> Self {
         Self(format!("the field `{name}` is missing or not valid"))
     }
@@ -132,8 +138,8 @@ pub(crate) fn summary_from(summary: proto::Summary) -> Box<Summary> {
     })
 }
 
-/// The proof that level 5 can store for these results: whether the sender is authenticated, and what the results say.
-pub(crate) fn implied_proof(is_authenticated: bool, results: &str) -> Proof {
+/// The proof that follows from the other fields. Only a different one is encoded.
+fn implied_proof(is_authenticated: bool, results: &str) -> Proof {
     let has = |result: &str| {
         results
             .split("; ")

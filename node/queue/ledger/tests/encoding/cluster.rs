@@ -25,7 +25,7 @@ pub(crate) fn commands() -> Vec<Command> {
             ca_certificate: vec![2; 5],
             ca_key: vec![3; 5],
             first: member.clone(),
-            level: 1,
+            level: 0,
         },
         Command::Bootstrap {
             cluster_id: [1; 16],

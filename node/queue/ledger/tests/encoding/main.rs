@@ -138,7 +138,7 @@ fn a_level_of_a_later_version_is_not_understood() {
 fn no_command_is_of_a_level_that_is_still_to_come() {
     for command in commands() {
         assert!(
-            (level::FIRST..=level::NEWEST).contains(&command.level()),
+            (level::PREVIOUS..=level::NEWEST).contains(&command.level()),
             "{command:?}"
         );
     }

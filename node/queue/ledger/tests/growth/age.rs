@@ -73,6 +73,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "FATES",
             "FINISHED_SWEPT",
             "LEVEL",
+            "REWRITING",
             "LEASES",
             "HEALTH",
             "ROUNDS",

@@ -33,7 +33,7 @@ fn no_reader_steps_over_the_delivered_mail_to_find_the_first_queued_message() {
 
 #[test]
 fn mail_that_returns_to_its_old_place_is_first_again_also_across_an_upgrade() {
-    let mut world = World::at_level(level::FIRST);
+    let mut world = World::at_level(level::PREVIOUS);
     let [a, b, c] = [(); 3].map(|()| world.accept(HOME));
     world.dispose(HOME, Disposal::Hold, a);
     let level = level::NEWEST;

@@ -9,8 +9,8 @@ use crate::{HOME, World, domain};
 
 const FAR: &str = "far.example";
 
-fn with_account(level: u32) -> World {
-    let mut world = World::at_level(level);
+fn with_account() -> World {
+    let mut world = World::at_level(level::NEWEST);
     let change = AccountChange::Add {
         password: String::new(),
         domains: vec![domain(HOME)],
@@ -47,7 +47,7 @@ fn listed(world: &World) -> Vec<SentMail> {
 
 #[test]
 fn only_the_sender_sees_its_mail_and_what_failed() {
-    let mut world = with_account(level::NEWEST);
+    let mut world = with_account();
     for verdict in [AttemptStatus::Delivered, AttemptStatus::Refused] {
         let id = send(&mut world, FAR, 1);
         world.settle(FAR, id, verdict);
@@ -68,20 +68,16 @@ fn only_the_sender_sees_its_mail_and_what_failed() {
 }
 
 #[test]
-fn a_full_list_keeps_the_newest_messages_and_an_older_level_has_none() {
-    let mut world = with_account(level::NEWEST);
+fn a_full_list_keeps_the_newest_messages() {
+    let mut world = with_account();
     let ids = [(); 30].map(|()| send(&mut world, HOME, 1_000));
     let kept = Vec::from_iter(listed(&world).iter().rev().map(|it| it.message));
     assert_eq!(kept, ids[4..]);
-
-    let mut world = with_account(level::SENT_LISTS - 1);
-    send(&mut world, FAR, 1);
-    assert!(listed(&world).is_empty());
 }
 
 #[test]
 fn an_erasure_reaches_the_list_of_the_customer_and_those_of_others() {
-    let mut world = with_account(level::NEWEST);
+    let mut world = with_account();
     add_domain(&mut world, FAR);
     send(&mut world, FAR, 1);
     let erase = |world: &mut World, name: &str| {

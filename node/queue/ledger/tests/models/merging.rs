@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{AttemptStatus, Batch, Command, Disposal, PolicyChange, Route, query};
 use holdfast_mail::{Address, Domain, MessageId, Timestamp};
 

@@ -131,10 +131,7 @@ impl Stage {
                         since(holdfast_mail::Timestamp(it.received_ms))
                     )
                 });
-                let alarm = query::has_level_9_alarm(kv, &domain(name)).unwrap();
-                entries
-                    .chain(alarm.then(|| "alarm of level 9".to_owned()))
-                    .collect()
+                entries.collect()
             }
             ["health", name] => {
                 let health = query::health(kv, &domain(name)).unwrap();

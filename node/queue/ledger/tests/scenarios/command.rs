@@ -359,7 +359,6 @@ impl Stage {
                 Some("in-doubt") => AttemptStatus::InDoubt,
                 Some("blocked") => AttemptStatus::Blocked,
                 Some("stalled") => AttemptStatus::Stalled,
-                Some("spared") => AttemptStatus::Spared,
                 Some("refused-for-all") => AttemptStatus::RefusedForAll,
                 Some("refused-recipient") => AttemptStatus::RefusedRecipient,
                 Some("refused") => AttemptStatus::Refused,

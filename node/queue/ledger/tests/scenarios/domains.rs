@@ -1,6 +1,6 @@
 //! The commands and questions about domains: their settings, recipients and primaries.
 
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{
     ClientInfo, Command, Observation, PickupAcl, Policy, Primary, Route, RouteTls, query,
 };

@@ -6,7 +6,7 @@
 //! ```text
 //! # a comment
 //! @90s                      the proposer's clock from here on, from the scenario's start
-//! bootstrap oslo [as 3] [at level 1]   its first member, number 1 unless said otherwise
+//! bootstrap oslo [as 3] [at level 10]   its first member, number 1 unless said otherwise
 //! domain add|change|set DOMAIN HOST:PORT [route WORDS OF A ROUTE]
 //! domain remove DOMAIN
 //! merge DOMAIN into DOMAIN
@@ -29,7 +29,7 @@
 //! recipients DOMAIN [clear] [add NAME,…] [remove NAME,…]
 //! stage IMPORT PIECE for DOMAIN [add NAME,…] [remove NAME,…]
 //! import IMPORT for DOMAIN [clear] [added N] [removed N]
-//! person IMPORT for DOMAIN version N NAME [removed] [disabled] [confirmed] [fed] [successor] [was|called|private|alias|group WORD …]
+//! person IMPORT for DOMAIN version N NAME [removed] [disabled] [confirmed] [fed] [successor] [was|called|private|alias|writes-as|group WORD …] [and NAME …]
 //! cache DOMAIN NAME|none yes|no   forget DOMAIN NAME,…|all
 //! observe DOMAIN by NODE up|WHY-NOT [began TIME]
 //! policy DOMAIN [recipients any|listed|verify] [yes|no TIME] [delimiter CHAR|none] [hold|delay|probation|keep-finished|keep-delivered TIME] [bytes|messages|sends N] [full later|never] [probe TIME] [ping yes|no] [sender-check mark|off|refuse]

@@ -7,10 +7,20 @@ use crate::Stage;
 use crate::words::domain;
 
 pub(crate) fn command(stage: &mut Stage, verb: &str, words: &[&str]) -> Option<Command> {
-    let ("person", [import, "for", home, "version", version, name, facts @ ..]) = (verb, words)
-    else {
+    let ("person", [import, "for", home, "version", version, people @ ..]) = (verb, words) else {
         return None;
     };
+    let entries = people.split(|word| *word == "and").map(entry);
+    Some(Command::StagePeople {
+        domain: domain(home),
+        import: stage.name(import, stage.clock),
+        version: version.parse().ok()?,
+        entries: entries.collect::<Option<_>>()?,
+    })
+}
+
+fn entry(words: &[&str]) -> Option<Entry> {
+    let (name, facts) = words.split_first()?;
     let mut entry = Entry {
         name: (*name).to_owned(),
         ..Entry::default()
@@ -27,6 +37,7 @@ pub(crate) fn command(stage: &mut Stage, verb: &str, words: &[&str]) -> Option<C
             "called" => entry.display_name = facts.next()?,
             "private" => entry.private = facts.next()?,
             "alias" => entry.aliases.push(facts.next()?),
+            "writes-as" => entry.writes_as.push(facts.next()?),
             "group" => {
                 let group = facts.next()?;
                 entry.aliases.push(group.clone());
@@ -35,12 +46,7 @@ pub(crate) fn command(stage: &mut Stage, verb: &str, words: &[&str]) -> Option<C
             _ => return None,
         }
     }
-    Some(Command::StagePeople {
-        domain: domain(home),
-        import: stage.name(import, stage.clock),
-        version: version.parse().ok()?,
-        entries: vec![entry],
-    })
+    Some(entry)
 }
 
 impl Stage {

@@ -86,7 +86,7 @@ fn a_command_in_plain_words_is_the_one_in_its_own_syntax() {
         ("acquire_lease a.test 2 5s", "acquire a.test by 2 for 5s"),
         ("answered abc m yes", "answered m as abc yes"),
         ("invite t s 1h", "invite t secret s until 1h"),
-        ("raise_level 5 1,2", "raise to 5 by 1,2"),
+        ("raise_level 11 1,2", "raise to 11 by 1,2"),
         (
             "set_recipients a.test x,y none no",
             "recipients a.test add x,y",

@@ -2,7 +2,7 @@
 
 use holdfast_config::notation;
 use holdfast_context::Cluster;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Primary, Refusal};
 use holdfast_mail::Domain;

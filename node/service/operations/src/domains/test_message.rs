@@ -12,7 +12,7 @@ use holdfast_cluster::acceptor::{self, NotAccepted, Sender};
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_context::{Cluster, history};
 use holdfast_ledger::customers::inbox::Reading;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{Command, Disposal, KvError, KvRead};
 use holdfast_mail::{

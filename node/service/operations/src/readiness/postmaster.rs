@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_context::Cluster;
-use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::members::shared_settings;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Address, Domain};
 use holdfast_smtp::client::RcptStatus;

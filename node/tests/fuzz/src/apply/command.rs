@@ -83,7 +83,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
         8 => Command::RemoveDomain {
             domain: domain(choices),
         },
-        9 => bootstrap(level::NEWEST - 1),
+        9 => bootstrap(level::PREVIOUS),
         10 => Command::Invite {
             token_id: [choices.byte() % 4; 16],
             secret_hash: [choices.byte() % 2; 32],

@@ -35,7 +35,7 @@ pub fn apply(data: &[u8]) {
     let mut log = Log::default();
     let mut choices = Choices::new(data);
     // At the previous level, `raise_level` has something to do.
-    let previous = Some(level::NEWEST - 1);
+    let previous = Some(level::PREVIOUS);
     if let Some(level) = [None, previous, previous, Some(level::NEWEST)][choices.below(4) as usize]
     {
         log.enter(batch(START, vec![bootstrap(level)]));
@@ -122,7 +122,7 @@ impl Log {
 
 /// Such a log is converted, and never applied.
 fn founds_below_previous_level(command: &Command) -> bool {
-    matches!(command, Command::Bootstrap { level, .. } if *level < level::NEWEST - 1)
+    matches!(command, Command::Bootstrap { level, .. } if *level < level::PREVIOUS)
 }
 
 /// The bounce sender keeps its epoch.

@@ -4,7 +4,7 @@
 //! That would happen when a billing system continues after an order was refused, or repeats a request late.
 
 use holdfast_ledger::customers::account::Account;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use schemars::JsonSchema;

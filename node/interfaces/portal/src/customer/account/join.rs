@@ -6,7 +6,7 @@ use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::Response;
 use holdfast_ledger::customers::colleague::Invitation;
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{Refusal, query};
 use holdfast_mail::Domain;
 use holdfast_operations::accounts::PASSWORD_BYTES_MIN;

@@ -36,7 +36,7 @@ struct Page {
 pub(crate) fn is_prepared(portal: &Portal, name: &str) -> Result<Option<bool>, KvError> {
     let view = portal.cluster.view();
     match portal.resets.as_ref().zip(query::account(&view, name)?) {
-        Some((resets, account)) if query::may_have_reset(&view, &account)? => {
+        Some((resets, account)) if query::may_have_reset(&account) => {
             resets.has_usable_address(&account).map(Some)
         }
         _ => Ok(None),

@@ -197,12 +197,11 @@ impl Form<'_> {
     }
 
     async fn ask_to_bounce(&self, rows: Vec<MailRow>) -> Result<Question, KvError> {
-        let level = self.portal.cluster.level();
         let mut messages = Vec::new();
         let until = Instant::now() + HEADERS_TIME_MAX;
         for mut row in rows {
             row.read_summary(&self.portal.cluster, until).await?;
-            let note = unnotified_by_hand(&self.portal.cluster.view(), &row, level)?;
+            let note = unnotified_by_hand(&self.portal.cluster.view(), &row)?;
             messages.push((row, note));
         }
         let number = count(messages.len() as u64, "message");
@@ -408,14 +407,10 @@ fn has_new_recipient(row: &MailRow, fields: &Fields) -> bool {
             .any(|to| !positions.contains(&to.index))
 }
 
-fn unnotified_by_hand(
-    view: &dyn KvRead,
-    row: &MailRow,
-    level: u32,
-) -> Result<Option<Note>, KvError> {
+fn unnotified_by_hand(view: &dyn KvRead, row: &MailRow) -> Result<Option<Note>, KvError> {
     let why = query::envelope(view, row.id)?.and_then(|envelope| {
         let mut all = row.recipients.iter();
-        all.find_map(|to| Silence::for_recipient(&envelope, to.index, Cause::ByHand, false, level))
+        all.find_map(|to| Silence::for_recipient(&envelope, to.index, Cause::ByHand, false))
     });
     Ok(why.map(|why| Note {
         text: format!("The sender will not be notified: {why}.").into(),

@@ -8,7 +8,7 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::customers::notice::{Target, TargetKind, shown_address};
-use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
 use holdfast_operations::Person;

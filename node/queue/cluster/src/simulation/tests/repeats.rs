@@ -43,7 +43,7 @@ impl Simulation {
                 Earlier::Undecided => return None,
                 Earlier::None => {}
             }
-            let may_pass = message.begin_pass(mail.to.domain().unwrap()).await;
+            let may_pass = message.begin_pass().await;
             may_pass.then(|| message.passed())
         });
         passed.flatten().expect("the message is passed")

@@ -12,9 +12,7 @@ use super::{
     ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_BYTES_MAX, is_account_name, links,
 };
 use crate::customers::{issuer, order};
-use crate::{
-    Kv, KvError, KvRead, Order, Refusal, Reply, Role, Tx, level, query, refuse, row, tables,
-};
+use crate::{Kv, KvError, KvRead, Order, Refusal, Reply, Role, Tx, query, refuse, row, tables};
 
 /// Bytes of a password's hash, of a second factor's secret and of a client's address.
 pub(crate) const TEXT_BYTES_MAX: usize = 512;
@@ -66,13 +64,6 @@ pub(crate) fn change(
         ),
         _ => Vec::new(),
     };
-    let level = query::level(tx.kv)?;
-    // An older version would not store these times.
-    let now_ms = if level >= level::SELF_SERVICE {
-        tx.now.0
-    } else {
-        0
-    };
     match change {
         AccountChange::Add { .. } => {}
         AccountChange::Domains(_) | AccountChange::AddToken(_) | AccountChange::SecondFactor(_)
@@ -92,10 +83,8 @@ pub(crate) fn change(
                 return refuse(Refusal::Malformed);
             }
             row.password.clone_from(hash);
-            row.password_set_ms = now_ms;
-            if level >= level::CODE_COUNTS {
-                forget_wrong_passwords(&mut row);
-            }
+            row.password_set_ms = tx.now.0;
+            forget_wrong_passwords(&mut row);
             access::end(tx, name, &mut row, AccessEnd::ResetByProvider)?;
         }
         AccountChange::SecondFactor(secret) => {
@@ -104,7 +93,7 @@ pub(crate) fn change(
                 return refuse(Refusal::Malformed);
             }
             row.second_factor = secret.to_vec().into();
-            row.second_factor_set_ms = now_ms;
+            row.second_factor_set_ms = tx.now.0;
             row.epoch = tx.index;
         }
         AccountChange::Domains(domains) => {
@@ -120,15 +109,10 @@ pub(crate) fn change(
                 .iter()
                 .filter(|it| !names.0.contains(it) && !names.1.contains(it));
             for domain in lost.filter_map(|it| Domain::from_stored(it).ok()) {
-                keep_reference(
-                    tx.kv,
-                    &mut row,
-                    &query::reference(tx.kv, &domain)?.unwrap_or_default(),
-                )?;
+                let reference = query::reference(tx.kv, &domain)?;
+                keep_reference(&mut row, &reference.unwrap_or_default());
             }
-            if level >= level::LASTING_PREPARATION {
-                note_new_domains(&mut row, &names.0, tx.now);
-            }
+            note_new_domains(&mut row, &names.0, tx.now);
             (row.domains, row.ordered) = names;
             links::remove_for_lost_domains(tx.kv, &mut row);
             order::apply::add_account(tx.kv, &row.ordered, name)?;
@@ -136,7 +120,7 @@ pub(crate) fn change(
         AccountChange::SignOut => row.epoch = tx.index,
         AccountChange::Unlock => unlock(&mut row),
         AccountChange::MayRead(may) => {
-            if *may && row.may_not_read && level >= level::LASTING_PREPARATION {
+            if *may && row.may_not_read {
                 row.reader_since = vec![right_given("", tx.now)];
             }
             row.may_not_read = !may;
@@ -160,7 +144,7 @@ pub(crate) fn change(
                 return refuse(refusal);
             }
             if attempt.good {
-                row.code_at_ms = now_ms;
+                row.code_at_ms = tx.now.0;
             }
         }
         AccountChange::SignIn { good, step, from } => {
@@ -174,7 +158,7 @@ pub(crate) fn change(
                 return refuse(refusal);
             }
             if *good && *step != 0 {
-                row.code_at_ms = now_ms;
+                row.code_at_ms = tx.now.0;
             }
         }
         AccountChange::SendLimits { recipients, bytes } => {
@@ -242,9 +226,7 @@ pub(super) fn store_password(
     hash: &str,
     cause: AccessEnd,
 ) -> Result<(), KvError> {
-    if query::level(tx.kv)? >= level::CODE_COUNTS {
-        forget_wrong_passwords(&mut row);
-    }
+    forget_wrong_passwords(&mut row);
     hash.clone_into(&mut row.password);
     row.password_set_ms = tx.now.0;
     access::end(tx, name, &mut row, cause)?;
@@ -273,7 +255,7 @@ pub(crate) fn add_operator(
         password: password.to_owned(),
         second_factor: second_factor.to_vec().into(),
         role: role.to_proto().into(),
-        may_act: role >= Role::Operator && query::level(tx.kv)? >= level::CONSOLE_ACTIONS,
+        may_act: role >= Role::Operator,
         created_at_ms: tx.now.0,
         epoch: tx.index,
         ..proto::AccountRow::default()
@@ -365,7 +347,7 @@ pub(crate) fn forget_domain(
         if row.domains.iter().any(|name| name == domain.as_str()) {
             row.domains.retain(|name| name != domain.as_str());
             links::remove_for_lost_domains(kv, &mut row);
-            keep_reference(kv, &mut row, reference)?;
+            keep_reference(&mut row, reference);
             row::put(kv, &key, &row);
         }
     }
@@ -374,19 +356,14 @@ pub(crate) fn forget_domain(
 
 /// Records the reference of an order that the account has lost, so that the billing system can still show that the
 /// account belongs to that order's customer.
-fn keep_reference(
-    kv: &dyn KvRead,
-    row: &mut proto::AccountRow,
-    reference: &str,
-) -> Result<(), KvError> {
+fn keep_reference(row: &mut proto::AccountRow, reference: &str) {
     const REMEMBERED_MAX: usize = 100;
-    if !reference.is_empty() && query::level(kv)? >= level::CUSTOMER_LIFE {
+    if !reference.is_empty() {
         let all = &mut row.former_references;
         all.retain(|it| it != reference);
         all.push(reference.to_owned());
         all.drain(..all.len().saturating_sub(REMEMBERED_MAX));
     }
-    Ok(())
 }
 
 /// Takes an order out of its accounts. If it is proven, they get the domain.
@@ -401,7 +378,7 @@ pub(crate) fn end_order(kv: &mut dyn Kv, order: &Order, is_proven: bool) -> Resu
         {
             let name = row.ordered.remove(at);
             row.domains.extend(is_proven.then_some(name));
-            keep_reference(kv, &mut row, if is_proven { "" } else { &order.reference })?;
+            keep_reference(&mut row, if is_proven { "" } else { &order.reference });
             row.domains.sort_unstable();
             row::put(kv, &key, &row);
         }

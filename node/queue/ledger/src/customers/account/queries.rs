@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use super::{AccessToken, Account};
 use crate::customers::allowance::Allowance;
-use crate::{KvError, KvRead, Refusal, level, query, row, tables};
+use crate::{KvError, KvRead, Refusal, query, row, tables};
 
 pub use super::links::{is_linked, linked_account};
 
@@ -77,21 +77,14 @@ pub fn customer(kv: &dyn KvRead, account: &str) -> Result<Option<String>, KvErro
 }
 
 /// The domain that a message of the account counts against: that of the sender, or the account's first one for `<>`.
-/// `None` below level 7, where sent mail has no owner.
-pub fn sending_domain(
-    kv: &dyn KvRead,
-    account: &Account,
-    from: &ReversePath,
-) -> Result<Option<Domain>, KvError> {
-    if query::level(kv)? < level::ALLOWANCES {
-        return Ok(None);
-    }
+/// `None`: the account may not use this sender.
+pub fn sending_domain(account: &Account, from: &ReversePath) -> Option<Domain> {
     let mut own = account.domains.iter();
     let domain = match from {
         ReversePath::Null => own.next(),
         ReversePath::Mailbox(address) => own.find(|it| Some(*it) == address.domain()),
     };
-    Ok(domain.cloned())
+    domain.cloned()
 }
 
 /// Why the domain must not send a message now, whatever its size and its recipients.

@@ -7,15 +7,15 @@ use holdfast_proto::ledger::{AllowanceRow, MessageRow};
 
 use super::mailing::{Mailbox, Mailing, Purpose};
 use super::{Allowance, BOUNCES_PER_HOUR, DAY_MS, HOUR_MS};
-use crate::{Kv, KvError, Refusal, level, query, row, tables};
+use crate::{Kv, KvError, Refusal, row, tables};
 
-/// Changes the domain's counts. Does nothing and returns `None` if the domain is not configured, or below level 7.
+/// Changes the domain's counts. Does nothing and returns `None` if the domain is not configured.
 pub(crate) fn change<T>(
     kv: &mut dyn Kv,
     domain: &Domain,
     change: impl FnOnce(&mut AllowanceRow) -> T,
 ) -> Result<Option<T>, KvError> {
-    if query::level(kv)? < level::ALLOWANCES || !row::exists(kv, &tables::domain(domain))? {
+    if !row::exists(kv, &tables::domain(domain))? {
         return Ok(None);
     }
     let Allowance(old) = Allowance::read(kv, domain)?;
@@ -87,19 +87,13 @@ pub(crate) fn count_mails(
     addresses: &[String],
 ) -> Result<Option<Refusal>, KvError> {
     let mut mailing = Mailing::new(kv, domain, purpose, now)?;
-    if query::level(kv)? >= level::MAILING_LIMITS {
-        for address in addresses {
-            let Ok(address) = Address::from_stored(address) else {
-                return Ok(Some(Refusal::Malformed));
-            };
-            if let Err(refusal) = mailing.add(kv, Mailbox::from_address(&address))? {
-                return Ok(Some(refusal));
-            }
+    for address in addresses {
+        let Ok(address) = Address::from_stored(address) else {
+            return Ok(Some(Refusal::Malformed));
+        };
+        if let Err(refusal) = mailing.add(kv, Mailbox::from_address(&address))? {
+            return Ok(Some(refusal));
         }
-    } else if purpose == Purpose::Confirmation {
-        return Ok(None);
-    } else if let Err(refusal) = mailing.add_to_domain(addresses.len() as u32) {
-        return Ok(Some(refusal));
     }
     let today = mailing.of_domain.link_day;
     forget_earlier_days(kv, domain, today, addresses.len())?;

@@ -111,15 +111,15 @@ impl Mailing {
             return Ok(Err(Refusal::TooMuchForAddress));
         }
         *mails += 1;
-        let counted = self.add_to_domain(1);
+        let counted = self.add_to_domain();
         if counted.is_ok() {
             self.of_mailboxes.insert(to, row);
         }
         Ok(counted)
     }
 
-    /// Counts mails against the bound of the whole domain only.
-    pub(crate) fn add_to_domain(&mut self, mails: u32) -> Result<(), Refusal> {
+    /// Counts one mail against the limit of the whole domain.
+    fn add_to_domain(&mut self) -> Result<(), Refusal> {
         let row = &mut self.of_domain;
         let (sent, most, refusal) = match self.purpose {
             Purpose::Link => (&mut row.links_mailed, LINKS_PER_DAY, Refusal::TooManyLinks),
@@ -136,10 +136,10 @@ impl Mailing {
             // These count with the tests of notices (`customers/notice/target.rs`).
             Purpose::Confirmation => return Ok(()),
         };
-        if *sent + mails > most {
+        if *sent >= most {
             return Err(refusal);
         }
-        *sent += mails;
+        *sent += 1;
         Ok(())
     }
 }

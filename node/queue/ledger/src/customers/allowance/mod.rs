@@ -1,7 +1,7 @@
 //! Allowances: limits on what a domain's own users make the cluster store or send. The quota limits only incoming mail.
 //!
 //! The limits are per domain, because a customer can add accounts. None of them rejects incoming mail. `apply.rs` keeps
-//! the counts. What was stored before level 7 is not counted.
+//! the counts.
 //!
 //! Sign-in links to addresses that a customer chooses have a limit too (`mailing.rs`).
 

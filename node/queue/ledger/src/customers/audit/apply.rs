@@ -9,8 +9,7 @@ use holdfast_proto::ledger as proto;
 use crate::customers::account::AccountChange;
 use crate::customers::allowance;
 use crate::{
-    Act, Command, FETCHER, Kv, KvError, KvRead, Refusal, Reply, Seq, Tx, level, query, refuse, row,
-    tables,
+    Act, Command, FETCHER, Kv, KvError, KvRead, Refusal, Reply, Seq, Tx, query, refuse, row, tables,
 };
 
 /// Entries in each part. This is enough for years of manual changes, in a few MiB.
@@ -48,7 +47,7 @@ pub(crate) fn audited(
         return refuse(Refusal::Malformed);
     };
     // The command may remove the account.
-    let customer = customer(tx.kv, person.who)?;
+    let customer = query::customer(tx.kv, person.who)?;
     let reply = tx.apply(command)?;
     if matches!(reply, Reply::Refused(_)) {
         return Ok(reply);
@@ -125,20 +124,14 @@ pub(crate) fn note(
     mut entry: proto::AuditRow,
 ) -> Result<(), KvError> {
     entry.at_ms = tx.now.0;
-    if query::level(tx.kv)? >= level::TYPED_AUDIT {
-        entry.act = Some(act.to_row());
-    }
+    entry.act = Some(act.to_row());
     let has_share = !entry.share.is_empty() || find_share(tx.kv, &mut entry)?;
     if entry.share == entry.by {
         entry.share.clear();
     }
     row::put(tx.kv, &tables::audited(part.table, tx.seq), &entry);
-    let counted: Option<proto::AuditCountRow> = row::get(tx.kv, part.count)?;
-    let mut rows = match counted {
-        Some(counted) => counted.rows + 1,
-        // The first entry after the counters were introduced.
-        None => tx.kv.scan(part.table, &[], usize::MAX)?.len() as u64,
-    };
+    let counted: proto::AuditCountRow = row::get(tx.kv, part.count)?.unwrap_or_default();
+    let mut rows = counted.rows + 1;
     if has_share {
         let of = tables::audit_of(part.table, share_of(&entry));
         row::put(tx.kv, &index_key(&of, tx.seq), &proto::AuditOfRow {});
@@ -151,14 +144,12 @@ pub(crate) fn note(
         }
     }
     // A RocksDB scan steps over every deleted row, so the search for the oldest entry begins after them.
-    let mut first = counted.map_or(0, |counted| counted.first).min(tx.seq.0);
+    let mut first = counted.first.min(tx.seq.0);
     while rows > ENTRIES_MAX {
         let from = tables::audited(part.table, Seq(first));
         for (oldest, _) in tx.kv.scan(part.table, &from, 1)? {
-            if query::level(tx.kv)? >= level::AUDIT_BEGINS {
-                first = tables::seq_of(&oldest)?.0;
-            }
-            evict(tx.kv, part, tables::seq_of(&oldest)?)?;
+            first = tables::seq_of(&oldest)?.0;
+            evict(tx.kv, part, Seq(first))?;
         }
         rows -= 1;
     }
@@ -166,25 +157,15 @@ pub(crate) fn note(
     Ok(())
 }
 
-/// The customer whose share the account's entries use. `None` below level 7, where each account has its own.
-fn customer(kv: &dyn KvRead, account: &str) -> Result<Option<String>, KvError> {
-    if query::level(kv)? < level::ALLOWANCES {
-        return Ok(None);
-    }
-    query::customer(kv, account)
-}
-
 /// Sets whose limit ([`KEPT_OF_ACCOUNT`]) the entry counts against. Returns false if there is none, as for operators.
 fn find_share(kv: &dyn KvRead, entry: &mut proto::AuditRow) -> Result<bool, KvError> {
     let is_indirect = [CLUSTER, MAILBOX_OWNER].contains(&entry.by.as_str());
-    entry.share = if is_indirect && query::level(kv)? >= level::ALLOWANCES {
+    entry.share = if is_indirect {
         format!("domain {}", entry.domain)
     } else {
-        customer(kv, &entry.by)?.unwrap_or_default()
+        query::customer(kv, &entry.by)?.unwrap_or_default()
     };
-    Ok(!entry.share.is_empty()
-        || entry.by == FETCHER
-        || row::exists(kv, &tables::account(&entry.by))?)
+    Ok(!entry.share.is_empty() || entry.by == FETCHER)
 }
 
 /// The name under which the entry is indexed, if it is.

@@ -1,20 +1,17 @@
 //! The audit: who did what, when and from where.
 //!
 //! An entry has a sentence for people and an [`Act`], the type of action, for code, so rewording changes no decision.
-//! Entries from below level 8 store only the sentence, which [`released::audit`] parses.
 
 pub(crate) mod apply;
 pub(crate) mod queries;
 
-use holdfast_mail::{Domain, released};
+use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 use holdfast_proto::ledger::audit_act::Kind;
 
 use crate::account::AccountChange;
 use crate::wire::field::Field;
-use crate::{Command, Disposal};
-
-pub use released::audit::AccountAct;
+use crate::{Command, Disposal, migration};
 
 /// What an entry of the audit records, as far as any code depends on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +26,18 @@ pub enum Act {
         name: String,
         change: AccountAct,
     },
+    Other,
+}
+
+/// What an entry of the audit says about an account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AccountAct {
+    SignedIn,
+    SignInFailed,
+    /// The account was given exactly this one domain, so it is erased with the domain.
+    GotOnlyDomain(String),
+    /// The account was given several domains, or none.
+    GotDomains,
     Other,
 }
 
@@ -75,7 +84,7 @@ impl Act {
 
     pub(crate) fn of_row(row: &proto::AuditRow) -> Self {
         let Some(act) = &row.act else {
-            return Self::of_released(&row.what);
+            return migration::customers::audit::act_of_untyped(row);
         };
         let change = match act.kind() {
             Kind::Other => return Self::Other,
@@ -92,23 +101,11 @@ impl Act {
         Self::Account { name, change }
     }
 
-    fn of_released(sentence: &str) -> Self {
-        if let Some((name, change)) = released::audit::account(sentence) {
-            Self::Account { name, change }
-        } else if released::audit::is_primary_set(sentence) {
-            Self::PrimarySet
-        } else if released::audit::is_erasure(sentence) {
-            Self::DomainErased
-        } else {
-            released::audit::disposal(sentence).map_or(Self::Other, Self::of_disposal)
-        }
-    }
-
     fn of_disposal(number: i32) -> Self {
         Disposal::from_wire("disposal", number).map_or(Self::Other, Self::Disposed)
     }
 
-    fn to_row(&self) -> proto::AuditAct {
+    pub(crate) fn to_row(&self) -> proto::AuditAct {
         let mut row = proto::AuditAct::default();
         let kind = match self {
             Self::Other => Kind::Other,
@@ -141,9 +138,8 @@ impl Act {
 mod tests {
     use super::*;
 
-    /// A cluster below level 8 stores only the sentence, so these sentences must stay readable for it.
     #[test]
-    fn the_stored_act_and_the_released_sentence_say_the_same() {
+    fn the_stored_act_decides_whatever_the_sentence_says() {
         let domain = Domain::parse("example.org").unwrap();
         let of_ann = |change| Command::OfAccount {
             name: "ann@example.org".to_owned(),
@@ -166,13 +162,9 @@ mod tests {
             password: String::new(),
         });
         commands.push(Command::EraseDomain { domain });
-        let told = commands
-            .iter()
-            .map(|it| (Act::from_command(it), it.sentence()));
         let disposals = (1..=10).map(|number| Disposal::from_wire("", number).unwrap());
-        let disposed = disposals.map(|how| (Act::Disposed(how), how.word().to_owned()));
-        for (act, sentence) in told.chain(disposed) {
-            assert_eq!(Act::of_released(&sentence), act, "{sentence}");
+        let acts = commands.iter().map(Act::from_command);
+        for act in acts.chain(disposals.map(Act::Disposed)) {
             let reworded = proto::AuditRow {
                 what: "account eve: signed in".to_owned(),
                 act: Some(act.to_row()),

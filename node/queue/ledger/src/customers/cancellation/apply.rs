@@ -8,7 +8,6 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::retirement;
-use crate::customers::usage::apply::Movement;
 use crate::customers::{issuer, order, usage};
 use crate::mail::domain;
 use crate::mail::exit::EndReason;
@@ -16,7 +15,7 @@ use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::MessageRows;
 use crate::{
     CANCELLATION_TIME, Cause, Kv, KvError, REVIEW_MAX, Refusal, Reply, SWEEP_FINISHED_MAX, State,
-    Tx, level, query, refuse, row, tables,
+    Tx, query, refuse, row, tables,
 };
 
 /// Cancels a domain. An unproven order has no mail, so it is removed at once.
@@ -90,7 +89,7 @@ pub(crate) fn expire_held_mail(
             && !rows.is_damaged
         {
             rows.end_all(State::OnHold, &expired);
-            rows.put(tx, &mut books, Movement::Returned)?;
+            rows.put(tx, &mut books)?;
             messages += 1;
         }
     }
@@ -112,9 +111,8 @@ pub(crate) fn end(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
     }
     // Delivered mail alone is no reason to retire a domain, unless there is too much of it to delete in one entry.
     // EndRetirement then deletes it in parts.
-    let must_retire = query::level(tx.kv)? >= level::RETIREMENT
-        && (query::has_undelivered_mail(tx.kv, domain)?
-            || query::finished_counts(tx.kv, domain)?.delivered > SWEEP_FINISHED_MAX as u64);
+    let must_retire = query::has_undelivered_mail(tx.kv, domain)?
+        || query::finished_counts(tx.kv, domain)?.delivered > SWEEP_FINISHED_MAX as u64;
     if !must_retire {
         return domain::apply::remove(tx, domain);
     }

@@ -46,10 +46,9 @@ fn has_new_owner(kv: &dyn KvRead, address: &Address, message: &Envelope) -> Resu
     };
     let record: proto::DomainRow = row::get(kv, &tables::domain(&owner))?.unwrap_or_default();
     let is_older = message.received_at.0 < record.created_at_ms;
-    let is_new = match message.account {
+    Ok(match message.account {
         // An account sends only from a name that has a record of its own at that time.
         Some(_) => is_older || owner != *name,
         None => is_older && record.has_former_owner,
-    };
-    Ok(is_new && query::level(kv)? >= level::WITHHELD_REPORTS)
+    })
 }

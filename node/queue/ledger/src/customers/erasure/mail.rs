@@ -12,7 +12,6 @@ use holdfast_proto::ledger as proto;
 
 use super::Step;
 use crate::customers::submission::sent_list;
-use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
 use crate::mail::exit::EndReason;
 use crate::mail::notification::pending_dsn;
@@ -216,7 +215,7 @@ fn end_recipients(tx: &mut Tx<'_>, step: &Step<'_>, mail: &Message) -> Result<Ve
                 rows.end_all(state, &EndReason::Erased);
             }
             let mut books = Books::open(tx, domain)?;
-            rows.put(tx, &mut books, Movement::Discarded)?;
+            rows.put(tx, &mut books)?;
             books.close(tx)?;
         }
     }

@@ -17,7 +17,7 @@ use super::account;
 use crate::customers::account::AccountChange;
 use crate::customers::cancellation::retirement;
 use crate::mail::domain;
-use crate::{KvError, KvRead, Refusal, Reply, Tx, level, query, refuse, row, tables};
+use crate::{KvError, KvRead, Refusal, Reply, Tx, query, refuse, row, tables};
 
 /// The work of one entry, so that it does not delay the commands after it. A row that is read counts one, and one more
 /// for each [`BYTES_PER_WORK`]. A row that is changed counts [`CHANGE_WORK`] times as much.
@@ -85,15 +85,12 @@ pub(crate) fn begin(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvError> {
         let reference = query::domain(tx.kv, name)?.map(|it| it.reference);
         account::apply::forget_domain(tx.kv, name, &reference.unwrap_or_default())?;
     }
-    let spares_older = query::level(tx.kv)? >= level::ALLOWANCES;
     let erasing = proto::ErasingRow {
         began_at_ms: tx.now.0,
         has_record: row::exists(tx.kv, &tables::domain(name))?,
         was_protected: traces.was_protected,
         accounts: traces.accounts.into_iter().collect(),
-        ordered_at_ms: order
-            .filter(|_| spares_older)
-            .map_or(0, |it| it.ordered_at.0),
+        ordered_at_ms: order.map_or(0, |it| it.ordered_at.0),
         ..proto::ErasingRow::default()
     };
     row::put(tx.kv, &tables::erasing(name), &erasing);

@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 use super::Step;
 use crate::customers::audit::apply::share_of;
 use crate::customers::notice::Event;
-use crate::{Act, KvError, KvRead, MAILBOX_OWNER, Tx, level, query, row, tables};
+use crate::{Act, KvError, KvRead, MAILBOX_OWNER, Tx, query, row, tables};
 
 /// Takes the place of a name or a text in the audit. No account can have this name.
 const ERASED: &str = "(erased)";
@@ -39,7 +39,7 @@ pub(super) fn audit(
         tx.kv.delete(&[&of[..], &key[1..]].concat());
         (new.by, new.from, new.share) = (ERASED.to_owned(), String::new(), String::new());
     }
-    if is_of_domain && old.by == MAILBOX_OWNER && query::level(tx.kv)? >= level::ALLOWANCES {
+    if is_of_domain && old.by == MAILBOX_OWNER {
         new.from.clear();
     }
     if is_by_them || is_about_them {

@@ -1,4 +1,4 @@
-//! SetReading, marks, and the commands that change names or private addresses without an upload.
+//! SetReading, SetAliases and MarkMail.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
@@ -6,11 +6,11 @@ use holdfast_proto::ledger::change_for_all::What;
 
 use super::rows::{self, change, counts};
 use super::{
-    ALIASES_MAX, ALL_ALIASES_MAX, INBOXES_MAX, MARKS_MAX, Marks, NEW_KEYS_MAX, PrivateAddress,
-    Reading, entry, is_name, settle,
+    ALIASES_MAX, ALL_ALIASES_MAX, INBOXES_MAX, MARKS_MAX, Marks, NEW_KEYS_MAX, Reading, is_name,
+    settle,
 };
 use crate::customers::{issuer, outage_mail, source};
-use crate::{Kv, KvError, Refusal, Reply, Seq, Tx, level, query, refuse, row, tables};
+use crate::{Kv, KvError, Refusal, Reply, Seq, Tx, query, refuse, row, tables};
 
 /// Turning inboxes off revokes all keys. It also deletes the private addresses, because an attacker may have set them.
 pub(crate) fn set_reading(tx: &mut Tx<'_>, domain: &Domain, on: bool) -> Result<Reply, KvError> {
@@ -51,7 +51,7 @@ pub(crate) fn set_aliases(
         return refuse(Refusal::TooManyInboxes);
     }
     let before = query::inbox(kv, domain, name)?.map_or(0, |it| it.aliases.len());
-    if aliases.len() > before && query::level(kv)? >= level::ALLOWANCES {
+    if aliases.len() > before {
         let all = counts(kv, domain)?.aliases + (aliases.len() - before) as u64;
         if all > ALL_ALIASES_MAX {
             return refuse(Refusal::TooManyAliases);
@@ -62,81 +62,6 @@ pub(crate) fn set_aliases(
         row.groups.retain(|it| aliases.contains(it));
         row.aliases = aliases.to_vec();
     })?;
-    Ok(Reply::Done)
-}
-
-/// An alias may name any domain. It shows mail only while the account that made the key may read that domain.
-pub(crate) fn set_names(
-    kv: &mut dyn Kv,
-    domain: &Domain,
-    names: &[String],
-    aliases: &[String],
-    writes_as: &[String],
-) -> Result<Reply, KvError> {
-    let words = |list: &String| Vec::from_iter(list.split_whitespace().map(str::to_owned));
-    let lists = Vec::from_iter(aliases.iter().map(words).zip(writes_as.iter().map(words)));
-    let is_sound =
-        |(aliases, writes_as): &(Vec<String>, Vec<String>)| entry::are_aliases(aliases, writes_as);
-    if !are_names(names)
-        || [aliases.len(), writes_as.len()] != [names.len(); 2]
-        || !lists.iter().all(is_sound)
-    {
-        return refuse(Refusal::Malformed);
-    }
-    if !row::exists(kv, &tables::domain(domain))? {
-        return refuse(Refusal::UnknownDomain);
-    }
-    if !has_room(kv, domain, names)? {
-        return refuse(Refusal::TooManyInboxes);
-    }
-    let mut all = counts(kv, domain)?.aliases;
-    for (name, (aliases, _)) in names.iter().zip(&lists) {
-        let before = query::inbox(kv, domain, name)?.map_or(0, |it| it.aliases.len());
-        all = (all + aliases.len() as u64).saturating_sub(before as u64);
-    }
-    if all > ALL_ALIASES_MAX {
-        return refuse(Refusal::TooManyAliases);
-    }
-    for (name, lists) in names.iter().zip(lists) {
-        change(kv, domain, name, |row| {
-            (row.aliases, row.writes_as) = lists;
-            row.groups.retain(|it| row.aliases.contains(it));
-        })?;
-    }
-    Ok(Reply::Done)
-}
-
-pub(crate) fn set_private_addresses(
-    tx: &mut Tx<'_>,
-    domain: &Domain,
-    account: &str,
-    names: &[String],
-    addresses: &[String],
-) -> Result<Reply, KvError> {
-    let is_sound = |address: &String| entry::is_private_address(address);
-    if !are_names(names) || names.len() != addresses.len() || !addresses.iter().all(is_sound) {
-        return refuse(Refusal::Malformed);
-    }
-    if let Some(refusal) = access_refusal(tx.kv, domain, account, names)? {
-        return refuse(refusal);
-    }
-    let ends_keys = query::level(tx.kv)? >= level::PEOPLE_LIST;
-    for (name, address) in names.iter().zip(addresses) {
-        let private = (!address.is_empty()).then(|| PrivateAddress {
-            address: address.clone(),
-            account: account.to_owned(),
-            since_ms: tx.now.0,
-            confirmation: None,
-        });
-        change(tx.kv, domain, name, |row| {
-            row.is_from_source = false;
-            if ends_keys {
-                entry::set_private(row, private);
-            } else {
-                row.private = private;
-            }
-        })?;
-    }
     Ok(Reply::Done)
 }
 
@@ -191,7 +116,7 @@ pub(crate) fn access_refusal(
     })
 }
 
-fn has_room(kv: &dyn Kv, domain: &Domain, names: &[String]) -> Result<bool, KvError> {
+pub(crate) fn has_room(kv: &dyn Kv, domain: &Domain, names: &[String]) -> Result<bool, KvError> {
     let mut new = 0;
     for name in names {
         new += usize::from(rows::get(kv, domain, name)?.is_none());

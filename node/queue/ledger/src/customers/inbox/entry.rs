@@ -28,7 +28,7 @@ pub fn is_sound(entry: &Entry) -> bool {
         && entry.renamed_row.is_empty()
 }
 
-pub(super) fn are_aliases(aliases: &[String], writes_as: &[String]) -> bool {
+pub(crate) fn are_aliases(aliases: &[String], writes_as: &[String]) -> bool {
     aliases.len() <= ALIASES_MAX
         && aliases.iter().all(|it| is_alias(it))
         && is_part_of(writes_as, aliases)
@@ -40,7 +40,7 @@ fn is_part_of(part: &[String], all: &[String]) -> bool {
 }
 
 /// An empty text means that there is none.
-pub(super) fn is_private_address(text: &str) -> bool {
+pub(crate) fn is_private_address(text: &str) -> bool {
     text.is_empty() || Address::from_stored(text).is_ok_and(|it| it.domain().is_some())
 }
 
@@ -125,7 +125,7 @@ pub(super) fn write(
 }
 
 /// Ends all keys if the person had another address, because that mailbox may belong to a stranger.
-pub(super) fn set_private(row: &mut proto::InboxRow, private: Option<PrivateAddress>) {
+pub(crate) fn set_private(row: &mut proto::InboxRow, private: Option<PrivateAddress>) {
     let new = private.as_ref().map_or("", |it| it.address.as_str());
     if let Some(old) = &row.private
         && !old.address.eq_ignore_ascii_case(new)

@@ -57,7 +57,7 @@ pub(crate) fn add_mailed_keys(
     mail(tx, new, occasion, messages, to)
 }
 
-/// `messages` has the id of each link's mail, and `to` its address. Both are empty below level 8.
+/// `messages` has the id of each link's mail, and `to` its address.
 pub(crate) fn mail(
     tx: &mut Tx<'_>,
     new: NewKeys<'_>,
@@ -70,7 +70,7 @@ pub(crate) fn mail(
     if !are_names(new.names) || new.names.is_empty() || is_requested && new.names.len() > 1 {
         return refuse(Refusal::Malformed);
     }
-    if messages.len() != to.len() || !to.is_empty() && to.len() != new.names.len() {
+    if [messages.len(), to.len()] != [new.names.len(); 2] {
         return refuse(Refusal::Malformed);
     }
     let mut account = new.account.to_owned();
@@ -92,7 +92,7 @@ pub(crate) fn mail(
         }
     }
     // A link must not go to an address that was replaced after the proposer had read it.
-    if !to.is_empty() && addresses != to {
+    if addresses != to {
         return refuse(Refusal::NoLinkByMail);
     }
     let new = NewKeys {
@@ -140,7 +140,6 @@ fn add(
     messages: &[MessageId],
 ) -> Result<Reply, KvError> {
     let is_requested = occasion == Occasion::Requested;
-    let is_lasting = query::level(tx.kv)? >= level::LASTING_PREPARATION;
     let limits_guesses = query::level(tx.kv)? >= level::CONFIRMED_ADDRESSES;
     let is_unseen = matches!(occasion, Occasion::Automatic | Occasion::Requested);
     // Inboxes may have been turned on in the middle of the outage.
@@ -156,8 +155,7 @@ fn add(
     let mut other_domains = Vec::new();
     for (name, hash) in new.names.iter().zip(new.hashes) {
         let (mut address_by, mut guesses) = (None, None);
-        if is_lasting
-            && occasion != Occasion::HandedOut
+        if occasion != Occasion::HandedOut
             && let Some(inbox) = query::inbox(tx.kv, new.domain, name)?
         {
             address_by = private_addresses::entered_by(tx.kv, new.domain, &inbox)?;
@@ -189,7 +187,7 @@ fn add(
                 is_prolonged: is_usual && !is_requested,
                 is_requested,
                 address_by: address_by.unwrap_or_default(),
-                outlives_account: is_lasting && is_unseen,
+                outlives_account: is_unseen,
                 guesses,
                 ..proto::InboxKey::default()
             });
@@ -204,10 +202,8 @@ fn add(
             other_domains.extend(addresses::other_domains(&row.aliases));
         })?;
     }
-    // Aliases that no upload has set are not noted yet.
-    if query::level(tx.kv)? >= level::PEOPLE_LIST {
-        addresses::note_aliases_in(tx.kv, &other_domains, new.domain, new.account)?;
-    }
+    // An upload notes only the domains of its own account, and this account may have others.
+    addresses::note_aliases_in(tx.kv, &other_domains, new.domain, new.account)?;
     Ok(Reply::Done)
 }
 
@@ -282,9 +278,7 @@ pub(crate) fn end_all(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError
 
 /// For a domain whose plan has forbidden inboxes until now. Its keys must not return with the permission.
 pub(crate) fn end_after_ban(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
-    if query::level(tx.kv)? >= level::LASTING_PREPARATION
-        && query::people_version(tx.kv, domain)? > 0
-    {
+    if query::people_version(tx.kv, domain)? > 0 {
         settle::note_for_all(tx, domain, What::EndKeys(true))?;
     }
     Ok(())
@@ -310,9 +304,7 @@ pub(crate) fn revoke_keys(
     name: &str,
     hashes: &[[u8; 32]],
 ) -> Result<Reply, KvError> {
-    let is_remembered = hashes.is_empty()
-        && query::level(kv)? >= level::PEOPLE
-        && rows::get(kv, domain, name)?.is_some();
+    let is_remembered = hashes.is_empty() && rows::get(kv, domain, name)?.is_some();
     let is_listed =
         |key: &proto::InboxKey| hashes.is_empty() || hashes.iter().any(|it| key.hash[..] == it[..]);
     change(kv, domain, name, |row| {
@@ -337,7 +329,6 @@ pub(crate) fn track_downtime(
     let is_long_past =
         |it: &proto::Away| query::time(it.until_ms).is_some_and(|at| at.plus(AWAY_LINGERS) <= now);
     let away = match policy.away {
-        _ if query::level(kv)? < level::PEOPLE => None,
         last if query::is_away(kv, domain)? => Some(proto::Away {
             since_ms: last
                 .filter(|it| !is_long_past(it))

@@ -6,7 +6,7 @@ use holdfast_proto::ledger as proto;
 use super::{Inbox, Key, rows};
 use crate::mail::exit::{EndReason, Ending};
 use crate::row::unreadable;
-use crate::{Kv, KvError, KvRead, level, query, row, tables};
+use crate::{Kv, KvError, KvRead, query, row, tables};
 
 /// A person has the first of these states that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,8 +82,7 @@ pub fn link_state(
     };
     let is_mailed = || -> Result<bool, KvError> {
         let Some(mail) = &inbox.link_mail else {
-            // Below this level, a key does not say whether it was mailed.
-            return Ok(has_valid_key(&|_| true)? && query::level(kv)? < level::PEOPLE_LIST);
+            return Ok(false);
         };
         // The node may have failed between storing the key and queueing its mail.
         let is_queued = !mail.message.is_empty()

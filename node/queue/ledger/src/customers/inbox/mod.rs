@@ -7,7 +7,7 @@ mod addresses;
 pub(crate) mod apply;
 pub(crate) mod binding;
 pub(crate) mod confirmation;
-mod entry;
+pub(crate) mod entry;
 pub(crate) mod guesses;
 pub(crate) mod keys;
 pub(crate) mod leavers;

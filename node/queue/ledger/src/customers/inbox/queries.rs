@@ -56,7 +56,7 @@ fn each_after(
     })
 }
 
-/// Changes with the entry of any person. It is 0 below level 8.
+/// Changes with the entry of any person.
 pub fn people_version(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
     Ok(rows::people(kv, domain)?.version)
 }

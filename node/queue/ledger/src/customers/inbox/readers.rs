@@ -11,7 +11,7 @@ use holdfast_proto::ledger as proto;
 
 use super::Reading;
 use crate::customers::account::Account;
-use crate::{KvError, KvRead, Refusal, level, query, row, tables};
+use crate::{KvError, KvRead, Refusal, query, row, tables};
 
 /// The beginning of the name of a domain's account. No other account has a space in its name.
 const DOMAIN_ACCOUNT: &str = "domain ";
@@ -22,9 +22,6 @@ pub fn domain_account(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Account
     let Some(record) = row::get::<proto::DomainRow>(kv, &key)? else {
         return Ok(None);
     };
-    if query::level(kv)? < level::LASTING_PREPARATION {
-        return Ok(None);
-    }
     let row = proto::AccountRow {
         domains: vec![domain.to_string()],
         created_at_ms: record.created_at_ms.max(record.owner_since_ms),

@@ -16,7 +16,7 @@ use holdfast_proto::ledger::change_for_all::What;
 use super::{Entry, Inbox, entry, guesses, keys, leavers, rename};
 use crate::customers::allowance::{self, Allowance};
 use crate::row::unreadable;
-use crate::{Kv, KvError, KvRead, level, query, row, tables};
+use crate::{Kv, KvError, KvRead, row, tables};
 
 /// Rows that a pass over all people has in memory.
 const READ_AT_ONCE: usize = 100;
@@ -102,7 +102,7 @@ fn catch_up(row: &mut proto::InboxRow, changes: &[proto::ChangeForAll]) {
     }
 }
 
-pub(super) fn apply(row: &mut proto::InboxRow, what: What) {
+fn apply(row: &mut proto::InboxRow, what: What) {
     match what {
         What::Prolong(prolong) => keys::prolong(row, prolong),
         What::EndKeys(_) => row.keys.clear(),
@@ -195,7 +195,7 @@ pub(super) fn scan(
 }
 
 /// Reads all rows only if they are not counted yet.
-pub(super) fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Inboxes, KvError> {
+pub(crate) fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Inboxes, KvError> {
     if let Some(counted) = Allowance::read(kv, domain)?.0.inboxes {
         return Ok(counted);
     }
@@ -229,27 +229,19 @@ pub(crate) fn change(
     if is_settled && new == old.clone().unwrap_or_default() {
         return Ok(());
     }
-    let level = query::level(kv)?;
-    let is_counted = level >= level::ALLOWANCES;
-    let stays_empty = is_counted && old.is_some() && name.contains('+');
+    let stays_empty = old.is_some() && name.contains('+');
     let new = (stays_empty || new != proto::InboxRow::default()).then_some(new);
-    if is_counted {
-        let [old, new] = [&old, &new].map(|row| row.as_ref().map(|it| it.aliases.len()));
-        let counted = recount(counts(kv, domain)?, old, new);
-        allowance::apply::change(kv, domain, |row| row.inboxes = Some(counted))?;
-    }
+    let [before, after] = [&old, &new].map(|row| row.as_ref().map(|it| it.aliases.len()));
+    let counted = recount(counts(kv, domain)?, before, after);
+    allowance::apply::change(kv, domain, |row| row.inboxes = Some(counted))?;
     let entry_of = |row| person(domain, name, row).map(|found| found.map(|it| it.entry()));
     // An upload that renames people has copies of their rows.
     let has_copies = (people.upload.as_ref()).is_some_and(|it| it.has_renames && !it.is_closed);
-    if level >= level::PEOPLE_LIST
-        && old != new
-        && (has_copies || entry_of(old)? != entry_of(new.clone())?)
-    {
+    if old != new && (has_copies || entry_of(old)? != entry_of(new.clone())?) {
         people.version += 1;
         row::put(kv, &tables::people(domain), &people);
     }
-    if level >= level::LEAVERS
-        && stored.entry.as_ref().is_some_and(entry::ends_row)
+    if stored.entry.as_ref().is_some_and(entry::ends_row)
         && let Some(upload) = upload_in_effect(&people)
         && let Some(leaver) = person(domain, name, stored.row.clone())?
     {

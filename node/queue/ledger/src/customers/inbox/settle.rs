@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use holdfast_proto::ledger::change_for_all::What;
 
 use super::{NEW_KEYS_MAX, STEP_BYTES_MAX, rows};
-use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, level, query, refuse, row, tables};
+use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, refuse, row, tables};
 
 /// Noted changes of one domain. Only prolonging adds up, and Sweep settles it within seconds.
 const CHANGES_MAX: usize = 64;
@@ -20,12 +20,6 @@ const UPLOAD_IDLE_MAX: Duration = Duration::from_secs(10 * 60);
 const SWEEP_DOMAINS_MAX: usize = 256;
 
 pub(super) fn change_all(tx: &mut Tx<'_>, domain: &Domain, what: What) -> Result<Reply, KvError> {
-    if query::level(tx.kv)? < level::PEOPLE_LIST {
-        for inbox in query::inboxes(tx.kv, domain)? {
-            rows::change(tx.kv, domain, &inbox.name, |row| rows::apply(row, what))?;
-        }
-        return Ok(Reply::Done);
-    }
     if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }

@@ -143,7 +143,7 @@ pub(crate) fn import(tx: &mut Tx<'_>, domain: &Domain, new: &Import<'_>) -> Resu
     if size.inboxes > INBOXES_MAX as u64 {
         return refuse(Refusal::TooManyInboxes);
     }
-    // A domain that had more aliases before there was a limit may still lose some.
+    // A domain that is over the limit may still lose aliases.
     if size.aliases > rows::counts(tx.kv, domain)?.aliases.max(ALL_ALIASES_MAX) {
         return refuse(Refusal::TooManyAliases);
     }

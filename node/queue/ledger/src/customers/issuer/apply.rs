@@ -8,7 +8,7 @@ use super::{IssuerId, TEXT_BYTES_MAX, health};
 use crate::customers::allowance;
 use crate::customers::notice::{Event, EventKind, announce};
 use crate::wire::field::Field;
-use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, level, query, refuse, row, tables};
+use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, query, refuse, row, tables};
 
 /// An account, with the epoch of the session in which it acts.
 #[derive(Clone, Copy)]
@@ -77,10 +77,7 @@ pub(crate) fn record_test(
     chooser: Chooser<'_>,
     id: &IssuerId,
 ) -> Result<Reply, KvError> {
-    if query::level(tx.kv)? >= level::ISSUER_CHECKS
-        && query::has_issuer(tx.kv, domain, id)?
-        && chooser.refusal(tx.kv, domain)?.is_none()
-    {
+    if query::has_issuer(tx.kv, domain, id)? && chooser.refusal(tx.kv, domain)?.is_none() {
         health::record_use(tx, domain)?;
         return Ok(Reply::Done);
     }

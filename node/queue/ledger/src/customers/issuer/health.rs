@@ -12,7 +12,7 @@ use super::apply::store;
 use super::queries::issuers_row;
 use super::{Issuer, IssuerId};
 use crate::mail::queue::message_rows::shortened;
-use crate::{KvError, Refusal, Reply, Tx, level, query, refuse};
+use crate::{KvError, Refusal, Reply, Tx, query, refuse};
 
 const CHECK_EVERY: Duration = Duration::from_secs(24 * 3600);
 
@@ -88,9 +88,7 @@ fn change(
     change: impl FnOnce(&mut proto::IssuerHealth, Timestamp),
 ) -> Result<(), KvError> {
     let mut issuers = issuers_row(tx.kv, domain)?;
-    if query::level(tx.kv)? >= level::ISSUER_CHECKS
-        && let Some(chosen) = &mut issuers.chosen
-    {
+    if let Some(chosen) = &mut issuers.chosen {
         let health = chosen.health.get_or_insert_default();
         change(health, tx.now);
         health.version += 1;

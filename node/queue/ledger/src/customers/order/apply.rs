@@ -57,9 +57,7 @@ pub(crate) fn set_reference(
             usage::apply::keep_reference(tx, name, &record)?;
             if !record.reference.is_empty() && record.reference != new {
                 issuer::apply::end(tx, name)?;
-                if query::level(tx.kv)? >= crate::level::LASTING_PREPARATION {
-                    record.owner_since_ms = tx.now.0;
-                }
+                record.owner_since_ms = tx.now.0;
             }
             let new_row = proto::DomainRow {
                 reference: new.to_owned(),

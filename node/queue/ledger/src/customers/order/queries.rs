@@ -44,7 +44,7 @@ fn order_of(key: &[u8], value: &[u8]) -> Result<Order, KvError> {
         .map_err(|why| unreadable(key, why))
 }
 
-/// The last owner of a name that was removed. `None` also if that was below feature level 6.
+/// The last owner of a name that was removed.
 pub fn former_owner(kv: &dyn KvRead, domain: &Domain) -> Result<Option<FormerOwner>, KvError> {
     row::get(kv, &tables::former_owner(domain))
 }

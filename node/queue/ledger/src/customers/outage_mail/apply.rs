@@ -6,7 +6,7 @@ use holdfast_mail::{Domain, MessageId};
 use holdfast_proto::ledger::outage_run::{Mail, Stage};
 use holdfast_proto::ledger::{OutageMailsRow, OutageRun};
 
-use super::queries::{sender, stored};
+use super::queries::stored;
 use super::{DOWNTIMES, Step};
 use crate::customers::inbox::keys::{self, NewKeys, Occasion};
 use crate::customers::inbox::{self, USUAL_END};
@@ -61,19 +61,6 @@ pub(crate) fn turn_off(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> 
             ..OutageMailsRow::default()
         };
         row::put(kv, &tables::outage_mails(domain), &row);
-    }
-    Ok(())
-}
-
-/// Ends each choice whose account has gone, before the domains inherit the others.
-pub(crate) fn turn_off_lapsed(kv: &mut dyn Kv) -> Result<(), KvError> {
-    let domains = row::list(kv, tables::OUTAGE_MAILS, &[], usize::MAX, |key, _| {
-        tables::domain_of(key)
-    })?;
-    for domain in domains {
-        if sender(kv, &domain, &stored(kv, &domain)?)?.is_none() {
-            turn_off(kv, &domain)?;
-        }
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::customers::{inbox, issuer, plan, usage};
 use crate::mail::grace;
 use crate::{
     EXTRA_STEPS_MAX, Kv, KvError, Month, PLANS_MAX, Plan, PlanChange, Refusal, Reply, Tx,
-    USAGE_MONTHS, level, query, refuse, row, tables,
+    USAGE_MONTHS, query, refuse, row, tables,
 };
 
 pub(crate) struct Subscription<'a> {
@@ -58,11 +58,7 @@ pub(crate) fn set(
         grace::apply::update_plan(tx, &mut row, lifetimes)?;
     }
     let month = Month::containing(tx.now);
-    let earlier_prices = if query::level(tx.kv)? >= level::FINAL_BILLS {
-        plan::prices::before_today(&row, tx.now, &new)
-    } else {
-        Vec::new()
-    };
+    let earlier_prices = plan::prices::before_today(&row, tx.now, &new);
     // A month keeps only its last terms.
     row.terms.retain(|terms| terms.from_month < month.0);
     row.terms.push(proto::PlanTerms {
@@ -77,7 +73,6 @@ pub(crate) fn set(
     row.terms.drain(..unneeded);
     row.removed_month = 0;
     row::put(tx.kv, &tables::plan(name), &row);
-    usage::apply::begin(tx.kv, tx.now)?;
     if in_force.is_some() && change.reading == Some(false) {
         issuer::apply::review_all(tx)?;
     }

@@ -7,7 +7,7 @@ use holdfast_proto::ledger as proto;
 use super::is_sound;
 use crate::customers::order;
 use crate::mail::queue::message_rows::shortened;
-use crate::{Kv, KvError, Refusal, Reply, Source, Tx, level, query, refuse, row, tables};
+use crate::{Kv, KvError, Refusal, Reply, Source, Tx, query, refuse, row, tables};
 
 pub(crate) fn set(
     tx: &mut Tx<'_>,
@@ -26,8 +26,7 @@ pub(crate) fn set(
         _ if old.as_ref().map(|it| &it.source) == source => {}
         None => tx.kv.delete(&key),
         Some(source) => {
-            let keeps_feed = query::level(tx.kv)? >= level::LASTING_PREPARATION;
-            let old = old.filter(|it| keeps_feed && is_same_directory(&it.source, source));
+            let old = old.filter(|it| is_same_directory(&it.source, source));
             let row = proto::SourceRow {
                 people: old.and_then(|it| it.people).map(|feed| proto::PeopleFeed {
                     error: String::new(),
@@ -142,19 +141,6 @@ pub(crate) fn record_feed(
 pub(crate) fn end_feed(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     if let Some(record) = query::source(kv, domain)?.filter(|it| it.people.is_some()) {
         change(kv, domain, record.version, |row| row.people = None)?;
-    }
-    Ok(())
-}
-
-/// Ends each feed whose account has gone, before the domains inherit the others.
-pub(crate) fn end_lapsed_feeds(kv: &mut dyn Kv) -> Result<(), KvError> {
-    let domains = row::list(kv, tables::SOURCES, &[], usize::MAX, |key, _| {
-        tables::domain_of(key)
-    })?;
-    for domain in domains {
-        if query::people_feeder(kv, &domain)?.is_none() {
-            end_feed(kv, &domain)?;
-        }
     }
     Ok(())
 }

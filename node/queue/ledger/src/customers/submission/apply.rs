@@ -4,22 +4,22 @@
 //! only while mail is queued for it, and its MX records decide the route. Other senders' mail to it is not
 //! accepted.
 
-use holdfast_mail::{Domain, Envelope, ReversePath, Timestamp};
+use holdfast_mail::{Domain, Envelope, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::customers::account::{Account, SendLimits};
 use crate::customers::allowance::HOUR_MS;
 use crate::customers::usage::apply::Movement;
 use crate::customers::{allowance, usage};
-use crate::{KvError, KvRead, Refusal, Tx, level, query, row, tables};
+use crate::{KvError, KvRead, Refusal, Tx, query, row, tables};
 
 /// What was sent in one hour, and where that is counted.
 pub(crate) struct HourlyTotal {
     key: Vec<u8>,
     row: proto::SentRow,
     limits: SendLimits,
-    /// The domain that the message counts against. `None`: below level 7.
-    pub(crate) domain: Option<Domain>,
+    /// The domain that the message counts against.
+    pub(crate) domain: Domain,
 }
 
 /// The account's total in this period with the message, or why the account may not send it.
@@ -33,24 +33,12 @@ pub(crate) fn may_send(
     };
     // The sender must be in one of the account's domains. Mail with the null sender gets no answers, so it is allowed,
     // but not before the ownership of a domain is proven.
-    let is_own_sender = match &envelope.reverse_path {
-        ReversePath::Null
-            if known.domains.is_empty() && query::level(tx.kv)? >= level::PROVIDERS =>
-        {
-            false
-        }
-        ReversePath::Null => query::level(tx.kv)? >= level::NULL_SENDERS,
-        ReversePath::Mailbox(address) => address
-            .domain()
-            .is_some_and(|domain| known.domains.contains(domain)),
-    };
-    if !is_own_sender {
+    let Some(domain) = query::sending_domain(&known, &envelope.reverse_path) else {
         return Ok(Err(Refusal::NotYourDomain));
-    }
-    let domain = query::sending_domain(tx.kv, &known, &envelope.reverse_path)?;
-    let (key, limits) = limits_in(tx.kv, &known, domain.as_ref())?;
+    };
+    let (key, limits) = limits_in(tx.kv, &known, &domain)?;
     // A link to an inbox was judged and counted with its key (`customers/allowance/mailing.rs`).
-    if envelope.is_from_a_node() && domain.is_some() {
+    if envelope.is_from_a_node() {
         let row = row::get(tx.kv, &key)?.unwrap_or_default();
         let limits = SendLimits {
             recipients: u64::MAX,
@@ -63,14 +51,12 @@ pub(crate) fn may_send(
             domain,
         }));
     }
-    if let Some(domain) = &domain
-        && let Some(refusal) = query::sending_refusal(tx.kv, domain)?
-    {
+    if let Some(refusal) = query::sending_refusal(tx.kv, &domain)? {
         return Ok(Err(refusal));
     }
     let mut outside = 0;
     for to in &envelope.recipients {
-        let counts = query::counts_as_sent(tx.kv, &known, domain.as_ref(), to.address.domain())?;
+        let counts = query::counts_as_sent(tx.kv, &known, to.address.domain())?;
         outside += u64::from(counts);
     }
     let sent = sent_in_hour(tx.kv, &key, tx.now)?;
@@ -111,10 +97,10 @@ pub(super) fn sent_in_hour(
 pub(super) fn limits_in(
     kv: &dyn KvRead,
     account: &Account,
-    domain: Option<&Domain>,
+    domain: &Domain,
 ) -> Result<(Vec<u8>, SendLimits), KvError> {
     let (key, mut limits, has_own_limit) = limits_of(kv, account)?;
-    if let Some(domain) = domain.filter(|_| !has_own_limit) {
+    if !has_own_limit {
         limits.recipients = query::policy(kv, domain)?
             .send_recipients
             .unwrap_or(u64::MAX);
@@ -154,9 +140,6 @@ pub(crate) fn count_sent(tx: &mut Tx<'_>, total: &HourlyTotal, len: u64) -> Resu
         domain,
     } = total;
     row::put(tx.kv, key, row);
-    let Some(domain) = domain else {
-        return Ok(());
-    };
     let is_near_limit = |used: u64, limit: u64| used >= limit - limit / 10;
     if is_near_limit(row.recipients, limits.recipients) || is_near_limit(row.bytes, limits.bytes) {
         let until = (row.period + 1).saturating_mul(HOUR_MS);

@@ -11,7 +11,7 @@ pub use super::sent_list::{
 };
 use crate::customers::account::{Account, SendLimits};
 use crate::mail::domain::host;
-use crate::{KvError, KvRead, Metered, Policy, level, query, tables};
+use crate::{KvError, KvRead, Metered, Policy, query, tables};
 
 /// Sent mail that has waited so long is delayed by more than greylisting.
 pub const SENT_LATE_AFTER: Duration = Duration::from_secs(30 * 60);
@@ -23,7 +23,7 @@ const SENT_NOTICE_AFTER: Duration = Duration::from_secs(4 * 3600);
 pub fn hourly_limits(
     kv: &dyn KvRead,
     account: &Account,
-    sender: Option<&Domain>,
+    sender: &Domain,
     now: Timestamp,
 ) -> Result<(SendLimits, u64), KvError> {
     let (key, limits) = limits_in(kv, account, sender)?;
@@ -33,14 +33,13 @@ pub fn hourly_limits(
     Ok((limits, left))
 }
 
-/// Whether a recipient in the domain `to` counts for the hourly limit. Colleagues count only without a sending domain.
+/// Whether a recipient in the domain `to` counts for the hourly limit. Those in the account's own domains do not.
 pub fn counts_as_sent(
     kv: &dyn KvRead,
     account: &Account,
-    sender: Option<&Domain>,
     to: Option<&Domain>,
 ) -> Result<bool, KvError> {
-    let Some(to) = sender.and(to) else {
+    let Some(to) = to else {
         return Ok(true);
     };
     Ok(host::accepting_domain(kv, to)?.is_none_or(|it| !account.domains.contains(&it)))
@@ -99,9 +98,7 @@ pub fn delay_notice(
     domain: &Domain,
     policy: &Policy,
 ) -> Result<Option<Duration>, KvError> {
-    let is_sent_mail = policy.delay.is_none()
-        && query::is_external(kv, domain)?
-        && query::level(kv)? >= level::PEOPLE;
+    let is_sent_mail = policy.delay.is_none() && query::is_external(kv, domain)?;
     Ok(if is_sent_mail {
         Some(SENT_NOTICE_AFTER)
     } else {

@@ -11,9 +11,7 @@ use holdfast_proto::ledger as proto;
 use prost::Message;
 
 use crate::row::unreadable;
-use crate::{
-    BATCH_BYTES, Ended, Fate, Kv, KvError, KvRead, Seq, Tx, level, query, row, tables, wire,
-};
+use crate::{BATCH_BYTES, Ended, Fate, Kv, KvError, KvRead, Seq, Tx, query, row, tables, wire};
 
 /// Sent mail expires after five days. Its failure is then listed for five more.
 pub const SENT_LISTED_FOR: Duration = Duration::from_secs(10 * 24 * 3600);
@@ -120,9 +118,6 @@ pub(crate) fn add(
     account: &str,
     envelope: &Envelope,
 ) -> Result<(), KvError> {
-    if query::level(tx.kv)? < level::SENT_LISTS {
-        return Ok(());
-    }
     let written_by = match &envelope.writer {
         _ if envelope.is_from_a_node() => "",
         Some(writer) => writer.inbox.as_str(),

@@ -7,7 +7,7 @@ use super::{UpToNow, bill, has_usage, since, sum, up_to_now};
 use crate::customers::plan::prices::Prices;
 use crate::mail::fate;
 use crate::query::DomainRecord;
-use crate::{Fate, FateCounts, Kv, KvError, Month, Tx, USAGE_MONTHS, level, query, row, tables};
+use crate::{Fate, FateCounts, Kv, KvError, Month, Tx, USAGE_MONTHS, query, row, tables};
 
 /// Rows of usage that one Sweep deletes, so that it does not delay the commands after it.
 pub const SWEEP_USAGE_MAX: usize = 1_000;
@@ -109,19 +109,14 @@ pub(crate) fn set_plan(
     let Some(mut counted) = up_to_now(tx.kv, domain, stored, tx.now)? else {
         return Ok(());
     };
-    let level = query::level(tx.kv)?;
-    if level >= level::CUSTOMER_LIFE {
-        let row = &mut counted.current;
-        if plan.is_empty() {
-            let price = Prices::read(tx.kv, &row.plan, counted.month)?.map(|it| it.last);
-            bill::end_period(row, tx.now, price.filter(|_| level >= level::FINAL_BILLS));
-        } else {
-            bill::begin_period(row, tx.now, plan, extra_steps);
-        }
-    }
-    if !plan.is_empty() {
-        plan.clone_into(&mut counted.current.plan);
-        counted.current.extra_steps = extra_steps;
+    let row = &mut counted.current;
+    if plan.is_empty() {
+        let price = Prices::read(tx.kv, &row.plan, counted.month)?.map(|it| it.last);
+        bill::end_period(row, tx.now, price);
+    } else {
+        bill::begin_period(row, tx.now, plan, extra_steps);
+        plan.clone_into(&mut row.plan);
+        row.extra_steps = extra_steps;
     }
     put(tx.kv, domain, &counted);
     Ok(())
@@ -130,7 +125,7 @@ pub(crate) fn set_plan(
 /// The name has just got a record. Mail that already waits for it counts from now on, and not for earlier months.
 pub(crate) fn open(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     let stored = query::charged(tx.kv, domain)?.bytes;
-    if stored > 0 && query::level(tx.kv)? >= level::FINAL_BILLS {
+    if stored > 0 {
         count(tx, domain, (0, stored), &[])?;
     }
     Ok(())
@@ -148,9 +143,6 @@ pub(crate) fn keep_reference(
     domain: &Domain,
     record: &proto::DomainRow,
 ) -> Result<(), KvError> {
-    if query::level(tx.kv)? < level::FINAL_BILLS {
-        return Ok(());
-    }
     catch_up(tx, domain)?;
     for month in months_since(Timestamp(record.created_at_ms), tx.now).skip(1) {
         let key = tables::usage(month, domain);
@@ -174,12 +166,6 @@ fn months_since(first: Timestamp, now: Timestamp) -> impl Iterator<Item = Month>
 /// The domain is about to be removed. Its last months are billed afterwards, and the name's next owner begins at zero.
 pub(crate) fn close(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvError> {
     let domain = &record.name;
-    if query::level(tx.kv)? < level::CUSTOMER_LIFE {
-        return match query::subscription(tx.kv, domain)? {
-            Some((plan, extra_steps)) => set_plan(tx, domain, &plan, extra_steps),
-            None => Ok(()),
-        };
-    }
     set_plan(tx, domain, "", 0)?;
     for month in months_since(record.created_at, tx.now) {
         let key = tables::usage(month, domain);
@@ -208,27 +194,8 @@ pub(crate) fn close(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErro
     Ok(())
 }
 
-/// What a name that has no record has used in this month, if its owner has left below level 7.
-pub(crate) fn of_former_owner(
-    tx: &Tx<'_>,
-    domain: &Domain,
-) -> Result<Option<proto::UsageRow>, KvError> {
-    let level = query::level(tx.kv)?;
-    if level < level::PROVIDERS {
-        return Ok(None);
-    }
-    let row: Option<proto::UsageRow> =
-        row::get(tx.kv, &tables::usage(Month::containing(tx.now), domain))?;
-    let own = row.map(|it| proto::UsageRow {
-        formers: Vec::new(),
-        ..it
-    });
-    Ok(own.filter(|it| level < level::CUSTOMER_LIFE || has_usage(it)))
-}
-
 /// Adds up the usage of two names, month by month. In a month that has ended, two bills stay two lines.
 pub(crate) fn merge(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
-    let keeps_bills = query::level(tx.kv)? >= level::FINAL_BILLS;
     for back in 0..USAGE_MONTHS {
         let month = Month::containing(tx.now).back(back);
         let old = tables::usage(month, from);
@@ -238,9 +205,7 @@ pub(crate) fn merge(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(),
         tx.kv.delete(&old);
         let new = tables::usage(month, into);
         let sum = match row::get::<proto::UsageRow>(tx.kv, &new)? {
-            Some(mut there)
-                if keeps_bills && back > 0 && !there.plan.is_empty() && !moved.plan.is_empty() =>
-            {
+            Some(mut there) if back > 0 && !there.plan.is_empty() && !moved.plan.is_empty() => {
                 there.formers.append(&mut moved.formers);
                 there.formers.push(moved);
                 there

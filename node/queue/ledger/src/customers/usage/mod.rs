@@ -3,8 +3,6 @@
 //! A month is a calendar month in UTC, by logged time. Every command that changes the stored mail of a domain first
 //! updates its usage to the current time. It adds the stored mail to the month's byte-days, and adds months without
 //! a change. So nothing has to run at midnight, and a month without any event gives a correct answer too.
-//!
-//! The count begins with feature level 5, or with the first plan of a cluster below that level.
 
 pub(crate) mod apply;
 mod bill;
@@ -110,8 +108,7 @@ pub struct Amount {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Usage {
     pub domain: Domain,
-    /// The billing reference of the order. Empty: an operator has added the domain, or it was removed below feature
-    /// level 7.
+    /// The billing reference of the order. Empty: an operator has added the domain.
     pub reference: String,
     pub accepted: Amount,
     pub delivered: Amount,
@@ -119,9 +116,9 @@ pub struct Usage {
     pub returned: Amount,
     /// Dropped or discarded.
     pub discarded: Amount,
-    /// By the domain's accounts and inboxes. Counted since feature level 7.
+    /// By the domain's accounts and inboxes.
     pub sent: Amount,
-    /// The recipients that got a fate in the month. Counted since feature level 6.
+    /// The recipients that got a fate in the month.
     pub fates: FateCounts,
     /// The largest amount of stored mail at one time.
     pub peak_bytes: u64,
@@ -133,38 +130,7 @@ pub struct Usage {
     pub days: Vec<PlanDays>,
 }
 
-impl Usage {
-    /// What was added after `old`, an earlier state of the same month.
-    pub(crate) fn without(self, old: &UsageRow) -> Self {
-        let less = |all: Amount, messages, bytes| Amount {
-            messages: all.messages.saturating_sub(messages),
-            bytes: all.bytes.saturating_sub(bytes),
-        };
-        let accepted = less(self.accepted, old.accepted_messages, old.accepted_bytes);
-        let all = self.fates;
-        let theirs = old.fates.unwrap_or_default();
-        Self {
-            accepted,
-            delivered: less(self.delivered, old.delivered_messages, old.delivered_bytes),
-            returned: less(self.returned, old.returned_messages, old.returned_bytes),
-            discarded: less(self.discarded, old.discarded_messages, old.discarded_bytes),
-            sent: less(self.sent, old.sent_messages, old.sent_bytes),
-            fates: FateCounts {
-                delivered: all.delivered.saturating_sub(theirs.delivered),
-                bounced: all.bounced.saturating_sub(theirs.bounced),
-                dropped: all.dropped.saturating_sub(theirs.dropped),
-                discarded: all.discarded.saturating_sub(theirs.discarded),
-                missed: all.missed.saturating_sub(theirs.missed),
-                reopened: all.reopened.saturating_sub(theirs.reopened),
-            },
-            peak_bytes: self.peak_bytes.min(accepted.bytes),
-            byte_days: self.byte_days.saturating_sub(old.byte_days),
-            ..self
-        }
-    }
-}
-
-/// The beginning of the count. `None`: it has not begun.
+/// The beginning of the count. `None` before Bootstrap.
 pub fn since(kv: &dyn KvRead) -> Result<Option<Timestamp>, KvError> {
     let since: Option<UsageSinceRow> = row::get(kv, tables::USAGE)?;
     Ok(since.map(|since| Timestamp(since.at_ms)))
@@ -179,7 +145,7 @@ pub(crate) struct UpToNow {
     pub(crate) current: UsageRow,
 }
 
-/// Computes the usage up to `now`, and writes nothing. `None`: usage is not counted yet. Reads at most [`USAGE_MONTHS`]
+/// Computes the usage up to `now`, and writes nothing. `None` before Bootstrap. Reads at most [`USAGE_MONTHS`]
 /// rows, and only one if there was an event this month.
 pub(crate) fn up_to_now(
     kv: &dyn KvRead,

@@ -7,7 +7,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::customers::usage;
 use crate::query::domains;
-use crate::{KvError, KvRead, Month, Usage, row, tables};
+use crate::{KvError, KvRead, Month, Usage, migration, row, tables};
 
 /// A line for each owner of the name in a month that has begun, unless there was no mail and there is nothing to pay.
 pub fn usage(kv: &dyn KvRead, domain: &Domain, month: Month) -> Result<Vec<Usage>, KvError> {
@@ -22,13 +22,10 @@ pub fn own_usage(kv: &dyn KvRead, domain: &Domain, month: Month) -> Result<Optio
         return Ok(None);
     };
     let first = Month::containing(Timestamp(row.created_at_ms));
-    let all = usage::usage(kv, domain, month)?
+    let own = usage::usage(kv, domain, month)?
         .1
         .filter(|_| month >= first);
-    Ok(match row.former_usage.filter(|_| month == first) {
-        Some(former) => all.map(|all| all.without(&former)),
-        None => all,
-    })
+    Ok(own.map(|own| migration::customers::usage::without_former_owner(own, &row, month)))
 }
 
 /// The domains that may have usage in the month, by name, including removed ones.

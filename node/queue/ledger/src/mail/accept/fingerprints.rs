@@ -6,7 +6,7 @@
 use holdfast_mail::mutant;
 use holdfast_proto::ledger::FingerprintRow;
 
-use crate::{Kv, KvError, KvRead, level, query, row, tables};
+use crate::{Kv, KvError, KvRead, row, tables};
 
 /// How many messages share a row of the fingerprints. After 10,000 other messages, one in 50,000 has been evicted. With
 /// one message a row, it is one in seven. Another number needs a new feature level: replicas would differ.
@@ -43,18 +43,14 @@ impl Bucket {
     }
 
     /// Makes `record` the newest one. It replaces the one with its fingerprint.
-    pub(crate) fn put(self, kv: &mut dyn Kv, mut record: FingerprintRow) -> Result<(), KvError> {
+    pub(crate) fn put(self, kv: &mut dyn Kv, mut record: FingerprintRow) {
         let mut earlier = self.records;
         earlier.retain(|it| it.fingerprint != record.fingerprint);
         earlier.truncate(MESSAGES_A_ROW - 1);
-        if !earlier.is_empty()
-            && query::level(kv)? >= level::SHARED_ROWS
-            && !mutant("one-message-a-row")
-        {
+        if !mutant("one-message-a-row") {
             record.earlier = earlier;
         }
         row::put(kv, &self.key, &record);
-        Ok(())
     }
 }
 
@@ -71,7 +67,7 @@ mod tests {
     use holdfast_mail::{MessageId, NodeId};
 
     use super::*;
-    use crate::MemoryKv;
+    use crate::{MemoryKv, query};
 
     #[test]
     fn a_node_finds_its_messages_behind_newer_ones_of_their_row() {
@@ -85,7 +81,7 @@ mod tests {
                 ..FingerprintRow::default()
             };
             let bucket = Bucket::read(&kv, &fingerprint(number)).unwrap();
-            bucket.put(&mut kv, record).unwrap();
+            bucket.put(&mut kv, record);
         }
         let taken = [3, 1].map(|number| (fingerprint(number), MessageId(number.into())));
         assert_eq!(query::taken_by(&kv, NodeId(1)).unwrap(), taken);

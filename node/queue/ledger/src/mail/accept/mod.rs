@@ -62,29 +62,20 @@ pub(crate) fn accept(
             Err(refusal) => return refuse(refusal),
         },
     };
-    let mut recipients: BTreeMap<&Domain, Vec<u32>> = BTreeMap::new();
-    for (index, recipient) in (0..).zip(&envelope.recipients) {
-        let Some(domain) = recipient.address.domain() else {
-            return refuse(Refusal::UnknownDomain);
-        };
-        recipients.entry(domain).or_default().push(index);
-    }
+    let Some(recipients) = recipients_by_domain(envelope) else {
+        return refuse(Refusal::UnknownDomain);
+    };
     if let Some(refusal) = domain_refusal(tx.kv, recipients.keys().copied(), by)? {
         return refuse(refusal);
     }
-    // The message is queued from now on, by logged time, because the receiving node's clock may be years off.
-    let stored = proto::Envelope {
-        received_at_ms: tx.now.0,
-        ..wire::envelope_to(envelope)
-    };
-    let recipient_bytes = quota::recipient_bytes(tx.kv, &stored)?;
-    let sender = sent.as_ref().and_then(|total| total.domain.as_ref());
+    let mut message = message_row(tx, envelope);
+    let sender = sent.as_ref().map(|total| &total.domain);
     // What a domain sends to itself counts as sent mail, so that it never uses the quota for incoming mail.
     let shares = recipients
         .iter()
         .filter(|(domain, _)| Some(**domain) != sender);
     let shares = shares.map(|(domain, to)| {
-        let envelope_bytes = recipient_bytes.saturating_mul(to.len() as u64);
+        let envelope_bytes = message.recipient_bytes.saturating_mul(to.len() as u64);
         (*domain, envelope.body.len.saturating_add(envelope_bytes))
     });
     if (quota == Quota::Applies || mutant("passed-mail-is-refused"))
@@ -99,15 +90,53 @@ pub(crate) fn accept(
     if let (Some(sender), By::Account(account)) = (sender, by) {
         submission::sent_list::add(tx, sender, account, envelope)?;
     }
-    let message = proto::MessageRow {
-        seq: tx.seq.0,
-        envelope: Some(stored),
-        recipient_bytes,
-        sent_by: sender.map_or_else(String::new, Domain::to_string),
-        ..proto::MessageRow::default()
+    message.sent_by = sender.map_or_else(String::new, Domain::to_string);
+    store(tx, envelope, &message, recipients, sender)
+}
+
+/// Queues a new, well-formed message, whatever the quotas, accounts and domains say.
+pub(crate) fn queue_unchecked(tx: &mut Tx<'_>, envelope: &Envelope) -> Result<Reply, KvError> {
+    let Some(recipients) = recipients_by_domain(envelope) else {
+        return refuse(Refusal::UnknownDomain);
     };
-    row::put(tx.kv, &tables::message(envelope.id), &message);
-    allowance::apply::count_open(tx.kv, &message, true)?;
+    let message = message_row(tx, envelope);
+    store(tx, envelope, &message, recipients, None)
+}
+
+/// The indexes of each domain's recipients. `None`: a recipient has no domain.
+fn recipients_by_domain(envelope: &Envelope) -> Option<BTreeMap<&Domain, Vec<u32>>> {
+    let mut recipients = BTreeMap::<_, Vec<u32>>::new();
+    for (index, recipient) in (0..).zip(&envelope.recipients) {
+        let domain = recipient.address.domain()?;
+        recipients.entry(domain).or_default().push(index);
+    }
+    Some(recipients)
+}
+
+fn message_row(tx: &Tx<'_>, envelope: &Envelope) -> proto::MessageRow {
+    // The message is queued from now on, by logged time, because the receiving node's clock may be years off.
+    let stored = proto::Envelope {
+        received_at_ms: tx.now.0,
+        ..wire::envelope_to(envelope)
+    };
+    proto::MessageRow {
+        seq: tx.seq.0,
+        recipient_bytes: quota::recipient_bytes(&stored),
+        envelope: Some(stored),
+        ..proto::MessageRow::default()
+    }
+}
+
+/// Writes the rows and the counts of a new message. `sender` is the customer's domain that has submitted it.
+fn store(
+    tx: &mut Tx<'_>,
+    envelope: &Envelope,
+    message: &proto::MessageRow,
+    recipients: BTreeMap<&Domain, Vec<u32>>,
+    sender: Option<&Domain>,
+) -> Result<Reply, KvError> {
+    row::put(tx.kv, &tables::message(envelope.id), message);
+    allowance::apply::count_open(tx.kv, message, true)?;
     let arrived = Change::one_message(envelope.body.len);
     counts::change(tx.kv, tables::TOTAL, arrived)?;
     for (domain, mut recipients) in recipients {
@@ -115,7 +144,8 @@ pub(crate) fn accept(
             let unordered: std::collections::HashSet<u32> = recipients.drain(..).collect();
             recipients.extend(unordered);
         }
-        let change = (arrived.and_pending(1)).and_envelopes(recipient_bytes, recipients.len());
+        let change =
+            (arrived.and_pending(1)).and_envelopes(message.recipient_bytes, recipients.len());
         let change = change.and_own(Some(domain) == sender);
         let queued = proto::QueueRow {
             message: envelope.id.to_bytes().to_vec().into(),

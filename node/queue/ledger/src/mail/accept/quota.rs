@@ -10,18 +10,18 @@ use holdfast_proto::ledger as proto;
 use prost::Message;
 
 use crate::mail::domain::host;
-use crate::{HOSTS_MAX, KvError, KvRead, Policy, Refusal, level, query, row, tables};
+use crate::{HOSTS_MAX, KvError, KvRead, Policy, Refusal, query, row, tables};
 
 /// An envelope of up to so many bytes takes nothing of a quota. That is enough for some twenty recipients.
 pub const FREE_ENVELOPE_BYTES: usize = 1024;
 
 /// What each recipient of a message takes of its domain's quota: its part of a large envelope.
-pub(crate) fn recipient_bytes(kv: &dyn KvRead, envelope: &proto::Envelope) -> Result<u64, KvError> {
+pub(crate) fn recipient_bytes(envelope: &proto::Envelope) -> u64 {
     let len = envelope.encoded_len();
-    if len <= FREE_ENVELOPE_BYTES || query::level(kv)? < level::FATES {
-        return Ok(0);
+    if len <= FREE_ENVELOPE_BYTES {
+        return 0;
     }
-    Ok(len.div_ceil(envelope.recipients.len().max(1)) as u64)
+    len.div_ceil(envelope.recipients.len().max(1)) as u64
 }
 
 /// What a message would take of one quota.
@@ -71,15 +71,12 @@ pub(crate) fn refusal<'a>(
         let policy = query::policy(kv, owner)?;
         let has_room = share.fits(kv, owner, &policy)?;
         full += usize::from(!has_room || share.has_too_many_hosts);
-        // A log of release 0.1.0 must give the same replies when it is replayed.
-        let was_for_good = policy.is_too_large(share.bytes) && query::level(kv)? < level::FATES;
-        full_for_good &=
-            !has_room && !share.has_too_many_hosts && (policy.full_for_good || was_for_good);
+        full_for_good &= !has_room && !share.has_too_many_hosts && policy.full_for_good;
     }
     // The end of the content has one answer for all recipients, and one customer's quota must not cost another's
     // mail. The full domain is beyond its quota then, so RCPT rejects its next message.
     let others_have_room = full < by_owner.len();
-    if full == 0 || others_have_room && query::level(kv)? >= level::FATES {
+    if full == 0 || others_have_room {
         return Ok(None);
     }
     Ok(Some(if full_for_good {

@@ -21,8 +21,7 @@ use super::{By, Quota, cancel, tombstone};
 use crate::mail::accept;
 use crate::row::unreadable;
 use crate::{
-    Command, Kv, KvError, KvRead, Origin, Refusal, Reply, Seq, Tx, level, query, refuse, row,
-    tables, wire,
+    Command, Kv, KvError, KvRead, Origin, Refusal, Reply, Seq, Tx, query, refuse, row, tables, wire,
 };
 
 /// Stored as the last reply if a message was passed through completely, and the primary did not answer.
@@ -48,8 +47,7 @@ pub(crate) fn receive(
     } else {
         Heard::Yes
     };
-    let is_doubtful =
-        origin.client_may_be_gone && query::level(tx.kv)? >= level::OVERTAKEN_ATTEMPTS;
+    let is_doubtful = origin.client_may_be_gone;
     let bucket = Bucket::read(tx.kv, &origin.fingerprint)?;
     if let Some(mut record) = bucket.get(&origin.fingerprint) {
         let message =
@@ -99,7 +97,7 @@ pub(crate) fn receive(
                 record.node = origin.node.0;
                 record.was_doubtful = is_doubtful;
                 record.again = envelope.id.to_bytes().to_vec().into();
-                bucket.put(tx.kv, record)?;
+                bucket.put(tx.kv, record);
                 // An earlier proposal of this message may still enter the log, after its fingerprint was evicted.
                 cancel::never_accept(tx, envelope.id, Some(message));
             }
@@ -122,7 +120,7 @@ pub(crate) fn receive(
             was_doubtful: is_doubtful,
             ..FingerprintRow::default()
         };
-        bucket.put(tx.kv, record)?;
+        bucket.put(tx.kv, record);
     }
     Ok(reply)
 }
@@ -165,7 +163,7 @@ pub(crate) fn answered(
     if let Some(mut record) = known.filter(|it| *last_attempt_id(it) == message.to_bytes()) {
         let heard = if heard { Heard::Yes } else { Heard::No };
         record.heard = heard.into();
-        bucket.put(kv, record)?;
+        bucket.put(kv, record);
     }
     Ok(Reply::Done)
 }

@@ -16,8 +16,8 @@ use crate::mail::recipients::lost_names;
 use crate::mail::{finished, grace, outage, recipients, verify_cache};
 use crate::query::DomainRecord;
 use crate::{
-    KvError, KvRead, PolicyChange, Primary, Refusal, Reply, Route, Tx, level, query, refuse, row,
-    tables,
+    KvError, KvRead, PolicyChange, Primary, Refusal, Reply, Route, Tx, migration, query, refuse,
+    row, tables,
 };
 
 pub(crate) fn set(
@@ -39,9 +39,8 @@ pub(crate) fn set(
         Some(row) => row,
         None => proto::DomainRow {
             created_at_ms: tx.now.0,
-            former_usage: usage::apply::of_former_owner(tx, domain)?,
-            has_former_owner: query::former_owner(tx.kv, domain)?.is_some()
-                && query::level(tx.kv)? >= level::WITHHELD_REPORTS,
+            former_usage: migration::customers::usage::of_former_owner(tx, domain)?,
+            has_former_owner: query::former_owner(tx.kv, domain)?.is_some(),
             ..proto::DomainRow::default()
         },
     };
@@ -56,9 +55,7 @@ pub(crate) fn set(
         suspension::leave_parent(tx, domain, &policy);
         retirement::forget(tx.kv, domain)?;
         // Any finished mail under this name belongs to a former owner.
-        if query::level(tx.kv)? >= level::ALLOWANCES {
-            finished::apply::forget(tx, domain)?;
-        }
+        finished::apply::forget(tx, domain)?;
     }
     grace::apply::after_change(tx, domain, &policy)?;
     // The old primary's history says nothing about the new one.
@@ -88,12 +85,10 @@ pub(crate) fn note_first_primary(tx: &mut Tx<'_>, domain: &Domain) -> Result<Rep
 }
 
 fn note_new_primary(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
-    if query::level(tx.kv)? >= level::WRONG_PRIMARIES {
-        let key = tables::policy(domain);
-        let mut row: proto::PolicyRow = row::get(tx.kv, &key)?.unwrap_or_default();
-        row.primary_changed_ms = tx.now.0;
-        row::put(tx.kv, &key, &row);
-    }
+    let key = tables::policy(domain);
+    let mut row: proto::PolicyRow = row::get(tx.kv, &key)?.unwrap_or_default();
+    row.primary_changed_ms = tx.now.0;
+    row::put(tx.kv, &key, &row);
     Ok(())
 }
 
@@ -222,13 +217,11 @@ pub(crate) fn forget(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErr
     }
     tx.kv.delete(&tables::cancelled(domain));
     tx.kv.delete(&tables::domain(domain));
-    if query::level(tx.kv)? >= level::PROVIDERS {
-        let former = query::FormerOwner {
-            reference: record.reference.clone(),
-            is_erased: false,
-        };
-        row::put(tx.kv, &tables::former_owner(domain), &former);
-    }
+    let former = query::FormerOwner {
+        reference: record.reference.clone(),
+        is_erased: false,
+    };
+    row::put(tx.kv, &tables::former_owner(domain), &former);
     tx.kv.delete(&tables::policy(domain));
     tx.kv.delete(&tables::pickup_acl(domain));
     tx.kv.delete(&tables::route(domain));

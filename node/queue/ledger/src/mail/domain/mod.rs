@@ -1,9 +1,7 @@
-//! Protected domains: their names, policies and routes.
+//! Protected domains: their primaries, policies and routes.
 
 pub(crate) mod apply;
 pub(crate) mod host;
-pub(crate) mod merge;
-pub mod names;
 pub(crate) mod policy;
 pub(crate) mod queries;
 pub(crate) mod route;

@@ -10,8 +10,8 @@ use crate::customers::inbox::{READABLE_FOR, Reading};
 use crate::query::{page_start, plan};
 use crate::row::unreadable;
 use crate::{
-    Grace, KvError, KvRead, Pause, Policy, PolicyChange, Primary, Route, Stop, level, query, row,
-    tables, wire,
+    Grace, KvError, KvRead, Pause, Policy, PolicyChange, Primary, Route, Stop, query, row, tables,
+    wire,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,9 +101,7 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         }
         filled
     });
-    let is_readable = reading == Reading::On
-        && filled.keep_readable != Some(false)
-        && query::level(kv)? >= level::PEOPLE;
+    let is_readable = reading == Reading::On && filled.keep_readable != Some(false);
     Ok(Policy {
         reading,
         readable_for: if is_readable {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
+use holdfast_mail::{Domain, MessageId, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::Rank;
@@ -145,7 +145,7 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<bool, KvError> {
     }
     due.sort();
     due.truncate(SWEEP_FINISHED_MAX);
-    let mut room = Room::new(tx.kv)?;
+    let mut room = Room::new();
     let mut last = None;
     for (at, seq, owner) in &due {
         if room.is_used_up() {
@@ -186,7 +186,7 @@ fn raises_alarm(kv: &dyn KvRead, owner: &Domain, mail: &Finished) -> Result<bool
 /// Removes content, in the order of `ranks` and then of its time, until no more than `content_bytes` are left.
 pub(crate) fn evict(tx: &mut Tx<'_>, ranks: &[Rank], content_bytes: u64) -> Result<Reply, KvError> {
     let mut kept = query::finished_total(tx.kv)?.content_bytes;
-    let mut room = Room::new(tx.kv)?;
+    let mut room = Room::new();
     for &rank in ranks {
         for (_, seq, owner) in query::finished_by_time(tx.kv, rank, room.messages)? {
             if kept <= content_bytes || room.is_used_up() {
@@ -215,27 +215,6 @@ fn lose_content(
         ..old.clone()
     };
     replace(kv, owner, old, &new)
-}
-
-/// Keeps the content of a finished message until this time at least, if it is still there.
-pub(crate) fn keep_until(
-    kv: &mut dyn Kv,
-    owner: &Domain,
-    message: MessageId,
-    at: Timestamp,
-) -> Result<(), KvError> {
-    let mut places = query::finished_message(kv, message)?.into_iter();
-    if let Some((_, old)) = places.find(|(domain, _)| domain == owner)
-        && matches!(old.content, Content::Kept { until } if until < at)
-    {
-        let new = Finished {
-            content: Content::Kept { until: at },
-            listed_until: old.listed_until.max(at),
-            ..old.clone()
-        };
-        replace(kv, owner, &old, &new)?;
-    }
-    Ok(())
 }
 
 /// No node has the content of the message. Its fates stay listed.
@@ -270,16 +249,11 @@ struct Room {
 }
 
 impl Room {
-    fn new(kv: &dyn KvRead) -> Result<Self, KvError> {
-        let counts_bytes = query::level(kv)? >= level::SMALL_COMMANDS;
-        Ok(Self {
+    fn new() -> Self {
+        Self {
             messages: SWEEP_FINISHED_MAX,
-            bytes: if counts_bytes {
-                BATCH_BYTES
-            } else {
-                usize::MAX
-            },
-        })
+            bytes: BATCH_BYTES,
+        }
     }
 
     fn is_used_up(&self) -> bool {

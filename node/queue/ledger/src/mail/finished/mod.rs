@@ -301,7 +301,7 @@ impl Ended {
                 return Err(Undecodable::field("state"));
             }
         };
-        // Older versions have not counted such mail as missed.
+        // An expired redelivery stores the opposite flag.
         let is_dismissed = row.dismissed || fate.is_expired_redelivery() && !row.missed_again;
         Ok(Self {
             recipient: row.recipient,

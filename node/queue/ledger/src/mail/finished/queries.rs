@@ -110,7 +110,7 @@ pub fn domains_with_finished_mail(
     })
 }
 
-/// All recipients that got a fate since the cluster has feature level 6. The numbers never go down.
+/// All recipients that got a fate. The numbers never go down.
 pub fn fates(kv: &dyn KvRead) -> Result<FateCounts, KvError> {
     Ok(row::get(kv, tables::FATES)?.unwrap_or_default())
 }

@@ -7,15 +7,14 @@ use holdfast_mail::{Domain, MessageId};
 use holdfast_proto::ledger as proto;
 
 use super::apply;
-use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
 use crate::mail::message;
 use crate::mail::notification::pending_dsn;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, domains, keys};
 use crate::{
-    Disposal, Ended, Fate, Finished, GRACE_TIME, Kv, KvError, KvRead, Silence, State, Tx, level,
-    query, row,
+    Disposal, Ended, Fate, Finished, GRACE_TIME, Kv, KvError, KvRead, Silence, State, Tx, query,
+    row,
 };
 
 /// Whether a message belongs to a retired domain, and so cannot be redelivered. Such a domain has no primary. Its mail
@@ -105,9 +104,7 @@ fn queue(
         let answer = |to: &&Ended| proto::Answer {
             recipient: to.recipient,
             before: known_to_sender(to, &unnotified).into(),
-            bounce_waits: books.level >= level::ARRIVED_BOUNCES
-                && to.fate.awaits_bounce()
-                && !unnotified.contains(&to.recipient),
+            bounce_waits: to.fate.awaits_bounce() && !unnotified.contains(&to.recipient),
             ..proto::Answer::default()
         };
         let row = proto::QueueRow {
@@ -118,7 +115,7 @@ fn queue(
             ..proto::QueueRow::default()
         };
         rows.queue(row, tx.effects);
-        rows.put(tx, &mut domain_books, Movement::Accepted)?;
+        rows.put(tx, &mut domain_books)?;
         domain_books.close(tx)?;
     }
     Ok(all)

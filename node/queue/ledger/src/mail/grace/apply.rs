@@ -6,7 +6,7 @@ use holdfast_mail::{Domain, mutant};
 use holdfast_proto::ledger as proto;
 
 use crate::customers::plan;
-use crate::{Grace, Kv, KvError, Policy, Refusal, Reply, Tx, level, query, refuse, row, tables};
+use crate::{Grace, Kv, KvError, Policy, Refusal, Reply, Tx, query, refuse, row, tables};
 
 /// Stores the domain's policy row, and begins a grace period if that shortens the queue lifetime.
 pub(crate) fn put_policy(
@@ -21,7 +21,7 @@ pub(crate) fn put_policy(
 
 /// Begins a grace period if the lifetime is now shorter than in `old`. Call it after each change of a policy.
 pub(crate) fn after_change(tx: &mut Tx<'_>, domain: &Domain, old: &Policy) -> Result<(), KvError> {
-    if !is_enabled(tx.kv)? || query::charged(tx.kv, domain)?.messages == 0 {
+    if !is_enabled() || query::charged(tx.kv, domain)?.messages == 0 {
         return Ok(());
     }
     let new = query::policy(tx.kv, domain)?;
@@ -40,15 +40,15 @@ pub(crate) fn update_plan(
     row: &mut proto::PlanRow,
     lifetimes: (Option<Duration>, Option<Duration>),
 ) -> Result<(), KvError> {
-    if is_enabled(tx.kv)? && row.domains > 0 {
+    if is_enabled() && row.domains > 0 {
         let grace = Grace::after_change(row.grace.map(Grace::from_row), lifetimes, tx.now);
         row.grace = grace.map(Grace::to_row);
     }
     Ok(())
 }
 
-fn is_enabled(kv: &dyn Kv) -> Result<bool, KvError> {
-    Ok(query::level(kv)? >= level::GRACE && !mutant("shorter-lifetime-has-no-grace"))
+fn is_enabled() -> bool {
+    !mutant("shorter-lifetime-has-no-grace")
 }
 
 pub(crate) fn end(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {

@@ -13,8 +13,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
 use holdfast_proto::ledger::LeaseRow;
 
 use crate::{
-    Effect, Kv, KvError, KvRead, LEASE_TTL_MAX, Refusal, Reply, Tx, level, query, refuse, row,
-    tables,
+    Effect, Kv, KvError, KvRead, LEASE_TTL_MAX, Refusal, Reply, Tx, query, refuse, row, tables,
 };
 
 /// How long an expired lease of a domain without a record and without mail stays, for a node that records late.
@@ -104,9 +103,6 @@ pub(crate) fn end_all_of(tx: &mut Tx<'_>, node: NodeId) -> Result<(), KvError> {
 /// Deletes the leases of domains that are gone, if their nodes did not release them. This scans all leases. Each node
 /// has a limited number.
 pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<(), KvError> {
-    if query::level(kv)? < level::ORPHAN_CLEANUP {
-        return Ok(());
-    }
     for (key, value) in kv.scan(tables::LEASES, &[], usize::MAX)? {
         let lease: LeaseRow = row::decode(&key, &value)?;
         let is_abandoned = Timestamp(lease.until_ms).plus(ABANDONED_KEPT) < now;

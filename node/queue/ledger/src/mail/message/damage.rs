@@ -9,7 +9,6 @@ use std::mem;
 use holdfast_mail::MessageId;
 use holdfast_proto::ledger as proto;
 
-use crate::customers::usage::apply::Movement;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, in_queue, join};
 use crate::query::envelope_of;
@@ -50,8 +49,7 @@ pub(crate) fn mark(
             if !is_damaged {
                 release(&books, &mut rows, &was.recipients, tx.effects);
             }
-            // The message stays in the domain, so the movement counts nothing.
-            rows.put(tx, &mut books, Movement::Accepted)?;
+            rows.put(tx, &mut books)?;
             books.close(tx)?;
         }
     }

@@ -69,7 +69,7 @@ pub(crate) fn add(
     }
     pending.version = tx.seq.0;
     pending.not_before_ms = pending.not_before_ms.max(not_before.0);
-    if before == 0 && books.has_fates() && envelope.proof() != Proof::Authenticated {
+    if before == 0 && envelope.proof() != Proof::Authenticated {
         let hour = not_before.0 / HOUR_MS;
         let key = tables::notified(hour, envelope.reverse_path.as_str());
         let mut notified: proto::NotifiedRow = row::get(tx.kv, &key)?.unwrap_or_default();

@@ -11,8 +11,7 @@ use super::pending_dsn;
 use crate::mail::{exit, fate, message};
 use crate::query::envelope_of;
 use crate::{
-    Effect, Ended, Fate, KvError, Refusal, Reply, Silence, Tx, level, query, refuse, row, tables,
-    wire,
+    Effect, Ended, Fate, KvError, Refusal, Reply, Silence, Tx, query, refuse, row, tables, wire,
 };
 
 pub(crate) fn recheck(tx: &mut Tx<'_>, id: MessageId, proof: Proof) -> Result<Reply, KvError> {
@@ -35,15 +34,14 @@ pub(crate) fn recheck(tx: &mut Tx<'_>, id: MessageId, proof: Proof) -> Result<Re
     let pending = pending.map_or(Vec::new(), |pending| pending.recipients);
     let silenced = |to: &Ended| match to.fate {
         Fate::Bounced { cause, .. } if pending.iter().any(|it| it.recipient == to.recipient) => {
-            let why =
-                Silence::for_recipient(&envelope, to.recipient, cause, to.is_spam, level::FATES)?;
+            let why = Silence::for_recipient(&envelope, to.recipient, cause, to.is_spam)?;
             Some(Fate::Dropped { cause, why })
         }
         _ => None,
     };
     let silenced = exit::revise(tx, id, silenced)?;
     pending_dsn::withdraw(tx.kv, &envelope, Kind::Failed, &silenced)?;
-    if fate::is_forged(&envelope, level::FATES) {
+    if fate::is_forged(&envelope) {
         tx.kv.delete(&tables::pending_dsn(id, Kind::Delayed));
         tx.kv.delete(&tables::pending_dsn(id, Kind::Relayed));
     }

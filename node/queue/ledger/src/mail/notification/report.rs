@@ -28,7 +28,7 @@ use crate::row::unreadable;
 use crate::wire::field::Field;
 use crate::{
     BODY_BYTES_MAX, Effect, Kv, KvError, KvRead, Refusal, Reply, ReportFate, ReportOutcome, Seq,
-    Tx, level, query, refuse, row, tables, wire,
+    Tx, query, refuse, row, tables, wire,
 };
 
 /// Messages that one notification may be about.
@@ -59,7 +59,7 @@ pub(crate) fn report(
     if about.messages.len() > MERGED_MAX {
         return refuse(Refusal::Malformed);
     }
-    let has_fates = about.kind == Kind::Failed && query::level(tx.kv)? >= level::FATES;
+    let is_bounce = about.kind == Kind::Failed;
     let mut senders = Vec::new();
     let mut bounced = Vec::new();
     for (id, version) in &about.messages {
@@ -73,7 +73,7 @@ pub(crate) fn report(
         }
         senders.push(original.reverse_path);
         let recipients: Vec<u32> = pending.recipients.iter().map(|it| it.recipient).collect();
-        bounced.extend(has_fates.then_some((*id, recipients)));
+        bounced.extend(is_bounce.then_some((*id, recipients)));
     }
     let domain = match (&envelope.reverse_path, &envelope.recipients[..]) {
         (ReversePath::Null, [only])
@@ -91,7 +91,6 @@ pub(crate) fn report(
 
     let is_for_customer = host::accepting_domain(tx.kv, domain)?.is_some();
     let throttled = throttled_domain(tx.kv, about)?.filter(|_| !is_for_customer);
-    let is_tracked_in_queue = is_for_customer && query::level(tx.kv)? >= level::ARRIVED_BOUNCES;
     let key = tables::message(envelope.id);
     let message = proto::MessageRow {
         seq: tx.seq.0,
@@ -99,7 +98,7 @@ pub(crate) fn report(
         bounced_by: throttled
             .as_ref()
             .map_or_else(String::new, Domain::to_string),
-        about: if is_tracked_in_queue {
+        about: if is_for_customer {
             to_rows(&bounced)
         } else {
             Vec::new()
@@ -125,9 +124,6 @@ pub(crate) fn report(
         tx.effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });
-        if !is_tracked_in_queue {
-            settle_all(tx, &key, &to_rows(&bounced), true)?;
-        }
     } else {
         for (id, _) in &bounced {
             link_bounce(tx.kv, *id, tx.seq)?;
@@ -219,9 +215,6 @@ pub(crate) fn withhold(tx: &mut Tx<'_>, messages: &[MessageId]) -> Result<Reply,
 
 /// Notes a new bounce in the row of the message that it is about, and forgets those that are gone.
 fn link_bounce(kv: &mut dyn Kv, message: MessageId, bounce: Seq) -> Result<(), KvError> {
-    if query::level(kv)? < level::WITHDRAWN_BOUNCES {
-        return Ok(());
-    }
     let key = tables::message(message);
     let mut message: proto::MessageRow =
         row::get(kv, &key)?.ok_or_else(|| unreadable(&key, "a bounce is about it"))?;

@@ -8,7 +8,7 @@ use crate::customers::inbox;
 use crate::customers::notice::{EventKind, announce};
 use crate::customers::usage::apply::Movement;
 use crate::{
-    Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, Tx, level, query, row, tables,
+    Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, Tx, query, row, tables,
 };
 
 /// Bytes of a reason. One row has all outages of a domain.
@@ -87,7 +87,7 @@ pub(crate) fn end(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     outage.returns = outage.returns.saturating_add(1);
     outage.last_seq = tx.seq.0;
     outage.waiting = query::counts(tx.kv, domain)?.messages;
-    outage.counted_ms = stored_time(tx)?;
+    outage.counted_ms = tx.now.0;
     let point = curve::point(tx.now.0, outage.waiting, false);
     curve::add(tx.kv, domain, outage.id, &[point])?;
     row::put(tx.kv, &key, &all);
@@ -141,7 +141,7 @@ pub(crate) fn count(
             }
             is_changed = true;
         }
-        // An outage that has ended below `OUTAGE_CURVES` has no such time, and gets none.
+        // An outage that has ended without this time has no curve, and gets none.
         if is_changed && outage.until_ms != 0 && outage.counted_ms != 0 {
             outage.counted_ms = now.0;
             plateaus.extend(plateau.map(|points| (outage.id, points)));
@@ -163,7 +163,7 @@ pub(crate) fn mark_announced(
     let has_target = query::targets(tx.kv, Some(domain))?
         .iter()
         .any(|it| it.confirmed);
-    let notified_ms = stored_time(tx)?;
+    let notified_ms = tx.now.0;
     change(tx.kv, domain, |outage| {
         if outage.id == id {
             outage.set_announced(kind);
@@ -176,7 +176,7 @@ pub(crate) fn mark_announced(
 }
 
 pub(crate) fn mark_resumed(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
-    let resumed_ms = stored_time(tx)?;
+    let resumed_ms = tx.now.0;
     change(tx.kv, domain, |outage| {
         let was_delayed = outage.waiting > 0 && outage.resumed_ms < outage.until_ms;
         if was_delayed {
@@ -191,17 +191,8 @@ pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     row::delete_all(kv, &tables::of_domain(tables::OUTAGE_CURVES, domain))
 }
 
-/// The time for a field that older versions lack. Zero keeps their bytes.
-fn stored_time(tx: &Tx<'_>) -> Result<u64, KvError> {
-    let is_stored = query::level(tx.kv)? >= level::OUTAGE_CURVES;
-    Ok(if is_stored { tx.now.0 } else { 0 })
-}
-
 /// Keeps the time of the first links that are mailed in the running outage.
 pub(crate) fn mark_links_mailed(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
-    if query::level(tx.kv)? < level::OUTAGE_MAILS {
-        return Ok(());
-    }
     change(tx.kv, domain, |outage| {
         let is_first = outage.until_ms == 0 && outage.links_mailed_ms == 0;
         if is_first {

@@ -7,7 +7,7 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{Outage, QueuePoint};
-use crate::{Kv, KvError, KvRead, Seq, level, query, row, tables};
+use crate::{Kv, KvError, KvRead, Seq, row, tables};
 
 /// Points of one outage. Each takes about 15 bytes.
 const POINTS_MAX: usize = 48;
@@ -15,7 +15,7 @@ const POINTS_MAX: usize = 48;
 /// Mail that ends within one period of this length adds no further points.
 const PERIOD_MS: u64 = 5_000;
 
-/// The oldest first, and up to `now` while mail waits. Empty: the outage is from before the curves were stored.
+/// The oldest first, and up to `now` while mail waits. Empty: the outage has no curve.
 pub fn outage_curve(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -58,9 +58,6 @@ pub(super) fn add(
     outage: u64,
     new: &[QueuePoint],
 ) -> Result<(), KvError> {
-    if query::level(kv)? < level::OUTAGE_CURVES {
-        return Ok(());
-    }
     let key = tables::outage_curve(domain, Seq(outage));
     let mut curve: proto::OutageCurveRow = row::get(kv, &key)?.unwrap_or_default();
     for point in new {

@@ -19,17 +19,12 @@ const STORED: [(Unreached, proto::Unreached); 13] = [
     (Unreached::Other, proto::Unreached::Other),
 ];
 
-pub(super) fn to_proto(how: Option<Unreached>) -> i32 {
+pub(crate) fn to_proto(how: Option<Unreached>) -> i32 {
     let found = STORED.iter().find(|(known, _)| Some(*known) == how);
     found.map_or(0, |(_, stored)| (*stored).into())
 }
 
-pub(super) fn from_proto(stored: i32) -> Option<Unreached> {
+pub(crate) fn from_proto(stored: i32) -> Option<Unreached> {
     let found = STORED.iter().find(|(_, known)| i32::from(*known) == stored);
     found.map(|(how, _)| *how)
-}
-
-/// The type in a row, or else what its text says.
-pub(super) fn from_row(stored: i32, why: &str) -> Unreached {
-    from_proto(stored).unwrap_or_else(|| Unreached::from_text(why))
 }

@@ -2,18 +2,19 @@
 
 pub(crate) mod apply;
 mod curve;
-mod how;
+pub(crate) mod how;
 pub(crate) mod observe;
 pub(crate) mod queries;
 pub(crate) mod stall;
 
 use std::time::Duration;
 
-use holdfast_mail::{Timestamp, Unreached, released};
+use holdfast_mail::{Timestamp, Unreached, own_sentences};
 use holdfast_proto::ledger as proto;
 
 use crate::Seq;
 use crate::customers::notice::EventKind;
+use crate::migration::mail::untyped_outages;
 use crate::query::time;
 
 pub use proto::QueuePoint;
@@ -56,7 +57,7 @@ pub struct Outage {
     pub links_mailed_at: Option<Timestamp>,
     /// When a notice of the outage was queued for the customer.
     pub notified_at: Option<Timestamp>,
-    /// When `waiting` last changed, from the primary's return on. `None` also below level 8.
+    /// When `waiting` last changed, from the primary's return on.
     pub counted_at: Option<Timestamp>,
     /// The end of the first pause that kept the mail here after the primary was back.
     pub resumed_at: Option<Timestamp>,
@@ -103,8 +104,8 @@ impl From<&proto::Outage> for Outage {
             until: time(row.until_ms),
             up: Duration::from_millis(row.up_ms),
             returns: row.returns,
-            how: how::from_row(row.how, &row.why),
-            why: released::down_reason(&row.why).cause,
+            how: untyped_outages::cause(row.how, &row.why),
+            why: own_sentences::down_reason(&row.why).cause,
             notify_after: Duration::from_millis(row.notify_after_ms),
             is_repeat: row.is_repeat,
             last_seq: Seq(row.last_seq),

@@ -4,7 +4,6 @@ use holdfast_mail::{Domain, NodeId, Timestamp, Unreached};
 use holdfast_proto::ledger as proto;
 
 use super::{apply, how, stall};
-use crate::level::{EVENTS, OUTAGE_MAILS, OUTAGES_COUNT};
 use crate::mail::probation::health;
 use crate::mail::queue::message_rows::shortened;
 use crate::mail::round;
@@ -94,7 +93,6 @@ pub(crate) fn observe(
     if !row::exists(tx.kv, &tables::member(node))? {
         return refuse(Refusal::UnknownNode);
     }
-    let level = query::level(tx.kv)?;
     for (at, observation) in seen.iter().enumerate() {
         let Observation { domain, down, .. } = observation;
         // The domain may have been removed in the meantime.
@@ -114,7 +112,7 @@ pub(crate) fn observe(
         let same = old.filter(|old| old.up == up);
         let has_changed = same.is_none();
         // The primary may come back without its users, so earlier accepted mail proves nothing.
-        if !up && level >= OUTAGES_COUNT {
+        if !up {
             round::apply::went_down(tx, domain)?;
         }
         let new = proto::ReachRow {
@@ -123,7 +121,7 @@ pub(crate) fn observe(
             at_ms: tx.now.0,
             began_ms: began.map_or(0, |began| began.0),
             node: node.0,
-            was_up: was_up && !up && level >= OUTAGE_MAILS,
+            was_up: was_up && !up,
             how: how::to_proto(observation.how),
             why: shortened(down.as_deref().unwrap_or_default()),
         };
@@ -131,7 +129,6 @@ pub(crate) fn observe(
         // A failure is not listed as an outage if the same command reports the recovery.
         let has_recovered = seen.get(at + 1).is_some_and(|next| next.domain == *domain);
         match down {
-            _ if level < EVENTS => {}
             Some(why) if !has_recovered => {
                 apply::begin(tx, domain, Timestamp(new.since_ms), why, observation.how)?
             }

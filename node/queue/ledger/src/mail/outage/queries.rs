@@ -4,7 +4,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp, Unreached};
 use holdfast_proto::ledger as proto;
 
 pub use super::curve::outage_curve;
-use super::how;
+use crate::migration::mail::untyped_outages;
 use crate::query::counts;
 use crate::{KvError, KvRead, Outage, row, tables};
 
@@ -26,7 +26,7 @@ pub struct Reach {
 pub fn reach(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Reach>, KvError> {
     let row: Option<proto::ReachRow> = row::get(kv, &tables::reach(domain))?;
     Ok(row.map(|row| Reach {
-        how: how::from_row(row.how, &row.why),
+        how: untyped_outages::cause(row.how, &row.why),
         down: (!row.up).then_some(row.why),
         since: Timestamp(row.since_ms),
         at: Timestamp(row.at_ms),

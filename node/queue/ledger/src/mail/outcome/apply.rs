@@ -11,17 +11,14 @@ use holdfast_mail::routing::retry;
 use holdfast_mail::{Domain, MessageId, NodeId, Unreached, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::judge::{self, AttemptJudge, AttemptJudges, RetryDecision, RoundAgreement};
-use crate::customers::usage::apply::Movement;
+use super::judge::{self, AttemptJudges, RetryDecision, RoundAgreement};
 use crate::mail::exit::EndReason;
 use crate::mail::notification::{pending_dsn, report};
-use crate::mail::probation::answer_log::AnswerLog;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer, set_answer, shortened};
-use crate::mail::round::Round;
-use crate::mail::{exit, fate, lease, level8, level9, message, outage};
+use crate::mail::{exit, fate, lease, message, outage};
 use crate::{
-    AttemptResult, AttemptStatus, Ended, Fate, KvError, Refusal, Reply, Tx, level, query, refuse,
+    AttemptResult, AttemptStatus, Ended, Fate, KvError, Refusal, Reply, Tx, query, refuse,
 };
 
 pub(crate) fn record(
@@ -34,44 +31,13 @@ pub(crate) fn record(
     if lease::apply::held_by(tx.kv, domain, node, epoch)?.is_none() {
         return refuse(Refusal::Fenced);
     }
-    let books = Books::open(tx, domain)?;
-    if books.level < level::TIMED_REFUSALS {
-        let judge = level8::AttemptJudges::open(tx.kv, &books, node, outcomes)?;
-        settle_all(tx, books, node, outcomes, judge)?;
-    } else {
-        let running = query::running_outage(tx.kv, domain)?.map(|it| it.how);
-        if running == Some(Unreached::Stalled)
-            && outcomes.iter().any(|it| it.verdict.is_delivered())
-        {
-            outage::stall::end_by_delivery(tx, domain)?;
-        }
-        let is_recorded_down = running.is_some_and(|how| how != Unreached::Stalled);
-        if books.level < level::ANSWER_LOG {
-            let judge = AttemptJudges::<level9::Doubts>::open(
-                tx.kv,
-                &books,
-                node,
-                outcomes,
-                is_recorded_down,
-            )?;
-            settle_all(tx, books, node, outcomes, judge)?;
-        } else {
-            let judge =
-                AttemptJudges::<AnswerLog>::open(tx.kv, &books, node, outcomes, is_recorded_down)?;
-            settle_all(tx, books, node, outcomes, judge)?;
-        }
+    let mut books = Books::open(tx, domain)?;
+    let running = query::running_outage(tx.kv, domain)?.map(|it| it.how);
+    if running == Some(Unreached::Stalled) && outcomes.iter().any(|it| it.verdict.is_delivered()) {
+        outage::stall::end_by_delivery(tx, domain)?;
     }
-    Ok(Reply::Done)
-}
-
-fn settle_all(
-    tx: &mut Tx<'_>,
-    mut books: Books<'_>,
-    node: NodeId,
-    outcomes: &[AttemptResult],
-    mut judge: impl AttemptJudge,
-) -> Result<(), KvError> {
-    let domain = books.domain;
+    let is_recorded_down = running.is_some_and(|how| how != Unreached::Stalled);
+    let mut judge = AttemptJudges::open(tx.kv, &books, node, outcomes, is_recorded_down)?;
     let mut by_message: BTreeMap<MessageId, Vec<&AttemptResult>> = BTreeMap::new();
     for outcome in outcomes {
         by_message.entry(outcome.message).or_default().push(outcome);
@@ -79,11 +45,12 @@ fn settle_all(
     query::prefetch_queued(tx.kv, domain, by_message.keys().copied())?;
     for (id, outcomes) in by_message {
         if let Some(rows) = MessageRows::find(tx.kv, domain, id)? {
-            settle(tx, &mut books, rows, node, &outcomes, &mut judge)?;
+            settle(tx, &mut books, rows, &outcomes, &mut judge)?;
         }
     }
     books.close(tx)?;
-    judge.close(tx.kv, domain)
+    judge.close(tx.kv, domain)?;
+    Ok(Reply::Done)
 }
 
 /// Applies the results of one message in one domain.
@@ -91,24 +58,22 @@ fn settle(
     tx: &mut Tx<'_>,
     books: &mut Books<'_>,
     mut rows: MessageRows<'_>,
-    node: NodeId,
     outcomes: &[&AttemptResult],
-    judge: &mut impl AttemptJudge,
+    judge: &mut AttemptJudges,
 ) -> Result<(), KvError> {
-    let is_spared = outcomes.iter().all(|o| o.verdict == AttemptStatus::Spared);
-    let attempts = rows.queued.attempts.saturating_add((!is_spared).into());
+    let attempts = rows.queued.attempts.saturating_add(1);
     // Delivered recipients: those that end now, and those that had left the queue during the delivery.
     let mut settled = Vec::new();
     let mut late = Vec::new();
     let mut is_answered = false;
-    let decision = judge.attempt(tx.kv, books, &mut rows, outcomes)?;
+    let decision = judge.attempt(books, &mut rows, outcomes);
     for outcome in outcomes {
         let recipient = outcome.recipient;
         let before = answer(&rows.queued, recipient);
         let now = proto::Answer {
             reply: shortened(&outcome.reply),
             at_ms: books.now.0,
-            spam: is_spam(outcome, &before, books.level),
+            spam: is_spam(outcome, &before),
             awaits_round: false,
             client_named: outcome.is_client_named,
             ..before
@@ -135,7 +100,6 @@ fn settle(
         };
         let recorded = || Some(answer(&rows.queued, recipient)).filter(|it| it.awaits_round);
         let refusal = match outcome.verdict {
-            AttemptStatus::Spared => recorded(),
             AttemptStatus::Blocked if decision.keeps_refusals && recorded().is_some() => recorded(),
             AttemptStatus::Deferred
             | AttemptStatus::InDoubt
@@ -192,50 +156,37 @@ fn settle(
     }
     if !rows.queued.recipients.is_empty() {
         rows.queued.attempts = attempts;
-        schedule(books, &mut rows, node, outcomes, &decision);
+        schedule(books, &mut rows, outcomes, &decision);
     }
     if rows.queued.delay_notified {
         pending_dsn::withdraw(tx.kv, &rows.envelope, Kind::Delayed, &delivered)?;
     }
-    let movement = if delivered.is_empty() {
-        Movement::Returned
-    } else {
-        Movement::Delivered
-    };
-    rows.put(tx, books, movement)
+    rows.put(tx, books)
 }
 
 /// Whether the recipient counts as refused by a filter. A later deferral does not change that.
-fn is_spam(outcome: &AttemptResult, before: &proto::Answer, level: u32) -> bool {
+fn is_spam(outcome: &AttemptResult, before: &proto::Answer) -> bool {
     let is_final = outcome.verdict.is_refused() || outcome.verdict.is_delivered();
     outcome.verdict == AttemptStatus::RefusedAsSpam
         || outcome.is_by_filter
-        || before.spam && !is_final && level >= level::ANSWER_LOG
+        || before.spam && !is_final
 }
 
 /// Sets the earliest time of the next attempt.
 fn schedule(
     books: &Books<'_>,
     rows: &mut MessageRows<'_>,
-    node: NodeId,
     outcomes: &[&AttemptResult],
     decision: &RetryDecision,
 ) {
     let has = |verdict| outcomes.iter().any(|outcome| outcome.verdict == verdict);
     let now = books.now;
-    let has_rounds = books.level >= level::ROUNDS;
     if has(AttemptStatus::InDoubt) {
         rows.queued.doubts = rows.queued.doubts.saturating_add(1);
         rows.queued.retry_at_ms = now.plus(retry::doubt_delay(rows.queued.doubts)).0;
-        if !has_rounds {
-            Round::default().store(&mut rows.queued);
-        }
     } else if has(AttemptStatus::Blocked) && !decision.keeps_refusals {
         rows.queued.retry_at_ms = now.plus(retry::demand_delay(rows.queued.attempts)).0;
-        if !has_rounds {
-            level8::block_at_level_7(books, rows, node);
-        }
-    } else if !has(AttemptStatus::Spared) || decision.retry_at.is_some() {
+    } else {
         rows.queued.retry_at_ms = decision.retry_at.unwrap_or_default().0;
     }
 }
@@ -265,7 +216,7 @@ fn notify_of_relays(
     outcomes: &[&AttemptResult],
     settled: &[u32],
 ) -> Result<(), KvError> {
-    if books.level < level::RELAYED || fate::is_forged(&rows.envelope, books.level) {
+    if fate::is_forged(&rows.envelope) {
         return Ok(());
     }
     let now = books.now;

@@ -3,7 +3,7 @@
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::mail::probation::refusals::{AnswerMemory, RefusalJudge};
+use crate::mail::probation::refusals::RefusalJudge;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::MessageRows;
 use crate::mail::round::apply::RoundJudge;
@@ -46,29 +46,6 @@ impl RetryDecision {
     }
 }
 
-/// Judges the attempts of one Settle, by the rules of one feature level.
-pub(crate) trait AttemptJudge {
-    /// Notes the answers about one message, and decides about its round.
-    fn attempt(
-        &mut self,
-        kv: &mut dyn Kv,
-        books: &mut Books<'_>,
-        rows: &mut MessageRows<'_>,
-        outcomes: &[&AttemptResult],
-    ) -> Result<RetryDecision, KvError>;
-
-    /// Ends a refused recipient, or keeps it for another attempt.
-    fn refused(
-        &mut self,
-        tx: &mut Tx<'_>,
-        books: &mut Books<'_>,
-        rows: &mut MessageRows<'_>,
-        refusal: RefusedRecipient,
-    ) -> Result<(), KvError>;
-
-    fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError>;
-}
-
 /// The refusal of one recipient, after its round.
 pub(crate) struct RefusedRecipient {
     pub(crate) answer: proto::Answer,
@@ -76,12 +53,13 @@ pub(crate) struct RefusedRecipient {
     pub(crate) agreement: RoundAgreement,
 }
 
-pub(crate) struct AttemptJudges<M> {
-    refusals: RefusalJudge<M>,
+/// Judges the attempts of one Settle.
+pub(crate) struct AttemptJudges {
+    refusals: RefusalJudge,
     rounds: RoundJudge,
 }
 
-impl<M: AnswerMemory> AttemptJudges<M> {
+impl AttemptJudges {
     pub(crate) fn open(
         kv: &dyn Kv,
         books: &Books<'_>,
@@ -94,41 +72,39 @@ impl<M: AnswerMemory> AttemptJudges<M> {
             rounds: RoundJudge::open(kv, books, node, outcomes)?,
         })
     }
-}
 
-impl<M: AnswerMemory> AttemptJudge for AttemptJudges<M> {
-    fn attempt(
+    /// Notes the answers about one message, and decides about its round.
+    pub(crate) fn attempt(
         &mut self,
-        _: &mut dyn Kv,
-        books: &mut Books<'_>,
+        books: &Books<'_>,
         rows: &mut MessageRows<'_>,
         outcomes: &[&AttemptResult],
-    ) -> Result<RetryDecision, KvError> {
+    ) -> RetryDecision {
         let mut open = outcomes.to_vec();
         open.retain(|outcome| rows.queued.recipients.contains(&outcome.recipient));
         if open.is_empty() {
-            return Ok(RetryDecision::now(RoundAgreement::NeedsNoRound));
+            return RetryDecision::now(RoundAgreement::NeedsNoRound);
         }
         self.refusals.learn(rows, &open);
         self.refusals.note_first_refusals(rows, &open);
         let would_end = self.refusals.would_end(rows, &open);
         let restarted = self.refusals.restarted();
-        Ok(self
-            .rounds
-            .attempt(books, rows, &open, would_end, restarted))
+        self.rounds
+            .attempt(books, rows, &open, would_end, restarted)
     }
 
-    fn refused(
+    /// Ends a refused recipient, or keeps it for another attempt.
+    pub(crate) fn refused(
         &mut self,
         tx: &mut Tx<'_>,
-        books: &mut Books<'_>,
+        books: &Books<'_>,
         rows: &mut MessageRows<'_>,
         refusal: RefusedRecipient,
     ) -> Result<(), KvError> {
         self.refusals.refused(tx, books, rows, refusal)
     }
 
-    fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    pub(crate) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
         self.refusals.close(kv, domain)?;
         self.rounds.close(kv, domain)
     }

@@ -38,8 +38,6 @@ pub enum AttemptStatus {
     Blocked,
     /// Like `Blocked`, but without a wait: the server throttles this node, cuts it off, or does not answer it.
     Stalled,
-    /// A node of 0.4.0 has skipped its attempt (`mail/level8/rounds.rs`).
-    Spared,
     /// A refusal that every node would get, such as a certain "no such user".
     RefusedForAll,
     /// A refusal of the recipient, in words that may also mean that this node is blocked.
@@ -119,7 +117,6 @@ impl AttemptResult {
                 AttemptStatus::InDoubt => proto::Verdict::InDoubt,
                 AttemptStatus::Blocked => proto::Verdict::Blocked,
                 AttemptStatus::Stalled => proto::Verdict::Stalled,
-                AttemptStatus::Spared => proto::Verdict::Spared,
                 AttemptStatus::RefusedForAll => proto::Verdict::RefusedForAll,
                 AttemptStatus::Refused
                 | AttemptStatus::RefusedAsSpam
@@ -146,7 +143,7 @@ impl AttemptResult {
                 Ok(proto::Verdict::InDoubt) => AttemptStatus::InDoubt,
                 Ok(proto::Verdict::Blocked) => AttemptStatus::Blocked,
                 Ok(proto::Verdict::Stalled) => AttemptStatus::Stalled,
-                Ok(proto::Verdict::Spared) => AttemptStatus::Spared,
+                Ok(proto::Verdict::Spared) => return Err(Undecodable::retired("verdict")),
                 Ok(proto::Verdict::RefusedForAll) => AttemptStatus::RefusedForAll,
                 Ok(proto::Verdict::Refused) if outcome.spam => AttemptStatus::RefusedAsSpam,
                 Ok(proto::Verdict::Refused) if outcome.of_recipient => {

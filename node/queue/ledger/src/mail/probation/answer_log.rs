@@ -8,13 +8,12 @@ use holdfast_mail::{Envelope, MessageId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 pub use proto::answer_log::{Entry as SenderAnswer, Kind as AnswerKind};
 
-use super::refusals::{AnswerMemory, Moment};
+use super::refusals::Moment;
 use super::rule::LONG_WAIT;
 use super::{is_postmaster, name_hash};
-use crate::mail::level9;
 use crate::mail::outcome::judge::RefusedRecipient;
-use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer, set_answer};
+use crate::migration::mail::acceptance_history;
 use crate::{AttemptResult, reply_codes};
 
 /// The answers about the newest mail stay. So the log of a long backlog is a fair sample of its end.
@@ -25,8 +24,7 @@ pub struct AnswerLog(proto::AnswerLog);
 
 impl AnswerLog {
     pub(crate) fn from_row(row: proto::HealthRow, now: Timestamp) -> Self {
-        let converted = || row.habits.map(|habits| level9::to_answer_log(habits, now));
-        Self(row.answers.or_else(converted).unwrap_or_default())
+        Self(acceptance_history::answer_log(row, now).unwrap_or_default())
     }
 
     pub(crate) fn into_field(self) -> Option<proto::AnswerLog> {
@@ -118,18 +116,14 @@ impl AnswerLog {
             entries.drain(..entries.len().saturating_sub(ENTRIES_MAX));
         }
     }
-}
 
-impl AnswerMemory for AnswerLog {
-    fn open(row: proto::HealthRow, books: &Books<'_>, has_restarted: bool, _: bool) -> Self {
-        let mut log = Self::from_row(row, books.now);
-        if has_restarted {
-            log.server_has_changed(books.policy.resumed_at);
-        }
-        log
-    }
-
-    fn answered(&mut self, at: &Moment, rows: &mut MessageRows<'_>, outcomes: &[&AttemptResult]) {
+    /// Notes the answers about the queued recipients of one message, before its refusals are judged.
+    pub(super) fn answered(
+        &mut self,
+        at: &Moment,
+        rows: &mut MessageRows<'_>,
+        outcomes: &[&AttemptResult],
+    ) {
         for outcome in outcomes {
             let mut before = answer(&rows.queued, outcome.recipient);
             if before.at_ms == 0 {
@@ -152,7 +146,8 @@ impl AnswerMemory for AnswerLog {
         }
     }
 
-    fn refused(&mut self, at: &Moment, envelope: &Envelope, refusal: &RefusedRecipient, _: bool) {
+    /// Notes a refusal after its round.
+    pub(super) fn refused(&mut self, at: &Moment, envelope: &Envelope, refusal: &RefusedRecipient) {
         let kind = match refusal.verdict {
             status if status.refuses_content() => AnswerKind::RefusedContent,
             status if status.is_refused() => AnswerKind::RefusedRecipient,
@@ -161,17 +156,19 @@ impl AnswerMemory for AnswerLog {
         self.add(at, envelope, &refusal.answer, kind);
     }
 
-    fn distrusts(&self, at: &Moment, envelope: &Envelope, answer: &proto::Answer) -> bool {
+    /// Whether this refused recipient is retried until it expires.
+    pub(super) fn distrusts(
+        &self,
+        at: &Moment,
+        envelope: &Envelope,
+        answer: &proto::Answer,
+    ) -> bool {
         let received_at = envelope.received_at;
         let has_accepted_none = received_at <= at.returned_at
             && !self.has_accepted_backlog_since(received_at)
             || has_waited_long(envelope, answer) && at.last_accepted_at < received_at;
         has_accepted_none
             || received_at.0 <= self.0.kept_until_ms && !mutant("refused-real-mail-ends")
-    }
-
-    fn write(self, row: &mut proto::HealthRow) {
-        row.answers = self.into_field();
     }
 }
 

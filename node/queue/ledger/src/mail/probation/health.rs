@@ -4,8 +4,8 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::answer_log::AnswerLog;
-use crate::mail::level9;
-use crate::{Kv, KvError, KvRead, PrimaryHealth, Reply, Tx, level, query, row, tables};
+use crate::migration::mail::acceptance_history;
+use crate::{Kv, KvError, KvRead, PrimaryHealth, Reply, Tx, query, row, tables};
 
 pub(crate) fn read(kv: &dyn KvRead, domain: &Domain) -> Result<proto::HealthRow, KvError> {
     Ok(row::get(kv, &tables::health(domain))?.unwrap_or_default())
@@ -35,23 +35,16 @@ pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) {
 /// Restarts the probation after a pause or for another server. The queued mail is a backlog now.
 pub(crate) fn restart(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     restart_for_outage(tx, domain)?;
-    if query::level(tx.kv)? >= level::ANSWER_LOG {
-        let now = tx.now;
-        change_log(tx, domain, |log| log.server_has_changed(now))?;
-    }
-    Ok(())
+    let now = tx.now;
+    change_log(tx, domain, |log| log.server_has_changed(now))
 }
 
 /// The server may come back without its users, so the mail that it has accepted proves nothing any more.
 pub(crate) fn restart_for_outage(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
-    if query::level(tx.kv)? < level::ACCEPTANCE_HISTORY {
-        tx.kv.delete(&tables::health(domain));
-        return Ok(());
-    }
     tx.kv.delete(&tables::rounds(domain));
     let old = read(tx.kv, domain)?;
     let new = proto::HealthRow {
-        habits: level9::without_streak(old.habits),
+        habits: acceptance_history::without_streak(old.habits),
         answers: old.answers,
         ..restarted_at(tx.now).to_row()
     };
@@ -61,11 +54,9 @@ pub(crate) fn restart_for_outage(tx: &mut Tx<'_>, domain: &Domain) -> Result<(),
 
 /// An outage has ended. Restarts the probation, but keeps the counts of mail accepted since the recovery.
 pub(crate) fn came_back(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
-    if query::level(tx.kv)? >= level::ACCEPTANCE_HISTORY {
-        let mut health = read(tx.kv, domain)?;
-        health.restarted_ms = tx.now.0;
-        row::put(tx.kv, &tables::health(domain), &health);
-    }
+    let mut health = read(tx.kv, domain)?;
+    health.restarted_ms = tx.now.0;
+    row::put(tx.kv, &tables::health(domain), &health);
     Ok(())
 }
 

@@ -28,9 +28,9 @@ use std::time::Duration;
 use holdfast_mail::{Address, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use crate::Probation;
 use crate::mail::domain::policy::PROBATION_DEFAULT;
 use crate::query::Reach;
-use crate::{Probation, level};
 
 /// How long accepted mail proves that a primary works.
 pub const PROOF_KEPT: Duration = Duration::from_secs(30 * 60);
@@ -107,13 +107,10 @@ pub fn verification_counts(
     health: &PrimaryHealth,
     reach: Option<&Reach>,
     is_known: bool,
-    level: u32,
     now: Timestamp,
 ) -> bool {
     let back_at = match reach {
         Some(reach) if reach.down.is_some() => now,
-        // The first check of a new domain looks like the end of an outage, so this applies only to known recipients.
-        Some(reach) if level < level::ACCEPTANCE_HISTORY && is_known => reach.since,
         _ if health.restarted == Timestamp::default() => return true,
         _ => health.restarted,
     };
@@ -138,15 +135,10 @@ impl Probation {
 }
 
 /// Whether refused mail is tried again now. Mail without a time for that waits only while the probation is endless.
-pub fn is_due_for_retry(
-    probation: Probation,
-    retry_at: Option<Timestamp>,
-    level: u32,
-    now: Timestamp,
-) -> bool {
+pub fn is_due_for_retry(probation: Probation, retry_at: Option<Timestamp>, now: Timestamp) -> bool {
     match retry_at {
         Some(at) => at <= now,
-        None => level >= level::FATES && probation != Probation::Endless,
+        None => probation != Probation::Endless,
     }
 }
 
@@ -200,14 +192,7 @@ mod tests {
             (Probation::Endless, working, 1_000, [false, true]),
         ] {
             let doubted = [false, true].map(|is_known| {
-                !verification_counts(
-                    probation,
-                    &health,
-                    None,
-                    is_known,
-                    level::NEWEST,
-                    at(minute),
-                )
+                !verification_counts(probation, &health, None, is_known, at(minute))
             });
             assert_eq!(doubted, expected, "{probation:?} {health:?} {minute}");
         }

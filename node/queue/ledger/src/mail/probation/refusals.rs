@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
-use holdfast_mail::{Domain, Envelope, Timestamp, mutant};
+use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
+use super::answer_log::AnswerLog;
 use super::health;
 use super::rule::{ProbationPhase, RESTORE_TIME, RefusalCase};
 use crate::mail::exit::EndReason;
@@ -23,34 +24,6 @@ use crate::{
 /// An authenticated sender is told that a recipient is refused, if that has lasted so long and the mail is still kept.
 const NOTICE_AFTER: Duration = Duration::from_secs(3600);
 
-/// What a feature level remembers of a primary's answers, and which refusals it therefore distrusts.
-pub(crate) trait AnswerMemory {
-    /// `has_restarted`: the probation has just restarted. `has_delivery`: this Settle also reports a delivery.
-    fn open(
-        row: proto::HealthRow,
-        books: &Books<'_>,
-        has_restarted: bool,
-        has_delivery: bool,
-    ) -> Self;
-
-    /// Notes the answers about the queued recipients of one message, before its refusals are judged.
-    fn answered(&mut self, at: &Moment, rows: &mut MessageRows<'_>, outcomes: &[&AttemptResult]);
-
-    /// Notes a refusal after its round.
-    fn refused(
-        &mut self,
-        at: &Moment,
-        envelope: &Envelope,
-        refusal: &RefusedRecipient,
-        is_kept: bool,
-    );
-
-    /// Whether this refused recipient is retried until it expires.
-    fn distrusts(&self, at: &Moment, envelope: &Envelope, answer: &proto::Answer) -> bool;
-
-    fn write(self, row: &mut proto::HealthRow);
-}
-
 /// The time of a `Settle` command, and what is known about the primary at that time.
 pub(crate) struct Moment {
     pub(crate) now: Timestamp,
@@ -60,16 +33,16 @@ pub(crate) struct Moment {
     pub(crate) is_first_mx: bool,
 }
 
-pub(crate) struct RefusalJudge<M> {
+pub(crate) struct RefusalJudge {
     at: Moment,
     probation: Probation,
     health: PrimaryHealth,
-    memory: M,
+    log: AnswerLog,
     is_external: bool,
     feature_level: u32,
 }
 
-impl<M: AnswerMemory> RefusalJudge<M> {
+impl RefusalJudge {
     /// `is_recorded_down`: the primary answers, but the end of its outage is not recorded yet.
     pub(crate) fn open(
         kv: &dyn Kv,
@@ -83,8 +56,10 @@ impl<M: AnswerMemory> RefusalJudge<M> {
         let resumed_at = books.policy.resumed_at;
         let has_restarted =
             books.domain != &books.owner && health.since.max(health.restarted) < resumed_at;
+        let mut log = AnswerLog::from_row(row, books.now);
         if has_restarted {
             health = health::restarted_at(resumed_at);
+            log.server_has_changed(resumed_at);
         }
         let taken = outcomes.iter().filter(|it| it.verdict.is_delivered());
         let taken = taken.count() as u64;
@@ -93,7 +68,7 @@ impl<M: AnswerMemory> RefusalJudge<M> {
         }
         let is_external = query::is_external(kv, books.domain)?;
         Ok(Self {
-            feature_level: query::level(kv)?,
+            feature_level: books.level,
             at: Moment {
                 now: books.now,
                 returned_at: if is_recorded_down {
@@ -112,7 +87,7 @@ impl<M: AnswerMemory> RefusalJudge<M> {
                 books.policy.probation
             },
             health,
-            memory: M::open(row, books, has_restarted, taken > 0),
+            log,
             is_external,
         })
     }
@@ -125,7 +100,7 @@ impl<M: AnswerMemory> RefusalJudge<M> {
     /// Notes the answers about the queued recipients of one message, before its refusals are judged.
     pub(crate) fn learn(&mut self, rows: &mut MessageRows<'_>, outcomes: &[&AttemptResult]) {
         if !self.is_external {
-            self.memory.answered(&self.at, rows, outcomes);
+            self.log.answered(&self.at, rows, outcomes);
         }
     }
 
@@ -168,8 +143,7 @@ impl<M: AnswerMemory> RefusalJudge<M> {
         let ends = case.phase(now) == ProbationPhase::Counts
             && refusal.agreement == RoundAgreement::NeedsNoRound;
         if !self.is_external {
-            self.memory
-                .refused(&self.at, &rows.envelope, &refusal, !ends);
+            self.log.refused(&self.at, &rows.envelope, &refusal);
         }
         let RefusedRecipient {
             mut answer,
@@ -227,17 +201,18 @@ impl<M: AnswerMemory> RefusalJudge<M> {
             probation: self.probation,
             feature_level: self.feature_level,
             received_at: rows.envelope.received_at,
-            // Level 8 has stored no time during a round.
             first_refused_at: query::time(before.first_refused_ms).unwrap_or(self.at.now),
             returned_at: self.restarted(),
-            is_distrusted: self.memory.distrusts(&self.at, &rows.envelope, before),
+            is_distrusted: self.log.distrusts(&self.at, &rows.envelope, before),
             needs_rounds: verdict != AttemptStatus::RefusedForAll,
         }
     }
 
     pub(crate) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-        let mut row = self.health.to_row();
-        self.memory.write(&mut row);
+        let row = proto::HealthRow {
+            answers: self.log.into_field(),
+            ..self.health.to_row()
+        };
         health::store(kv, domain, &row)
     }
 }

@@ -2,8 +2,6 @@
 //!
 //! Only times decide, and whether the refusal is distrusted. So the rule needs no other mail, and further tries bring no
 //! bounce nearer. Replicas must agree, so a change needs a new feature level.
-//!
-//! `ledger/src/mail/level8/` and `level9/` have the earlier rules, for old logs and upgrades.
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use crate::customers::usage;
 use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
 use crate::mail::{fate, outage};
-use crate::{FateCounts, KvError, Policy, Seq, Tx, level, query, row, tables};
+use crate::{FateCounts, KvError, Policy, Seq, Tx, query, row, tables};
 
 pub(crate) struct Books<'a> {
     pub(crate) domain: &'a Domain,
@@ -48,25 +48,16 @@ impl<'a> Books<'a> {
         })
     }
 
-    pub(crate) fn has_fates(&self) -> bool {
-        self.level >= level::FATES
-    }
-
     pub(crate) fn close(self, tx: &mut Tx<'_>) -> Result<(), KvError> {
         counts::change_domain(tx, self.domain, self.in_domain, &self.messages)?;
         counts::change(tx.kv, tables::TOTAL, self.total)?;
-        if self.has_fates() {
-            count_fates(tx, &self.owner, self.fates)?;
+        count_fates(tx, &self.owner, self.fates)?;
+        outage::apply::count(tx, self.domain, &self.left)?;
+        // A delivery has ended any stall already.
+        if self.fates.delivered == 0 {
+            outage::stall::end_if_empty(tx, self.domain)?;
         }
-        if self.level >= level::EVENTS {
-            outage::apply::count(tx, self.domain, &self.left)?;
-            // A delivery has ended any stall already.
-            if self.fates.delivered == 0 {
-                outage::stall::end_if_empty(tx, self.domain)?;
-            }
-            announce::count(tx, &self.owner, self.undelivered)?;
-        }
-        Ok(())
+        announce::count(tx, &self.owner, self.undelivered)
     }
 }
 

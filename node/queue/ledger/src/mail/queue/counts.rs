@@ -10,7 +10,7 @@ use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
 use crate::mail::probation::health;
 use crate::row::unreadable;
-use crate::{Kv, KvError, KvRead, Seq, Tx, level, query, row, tables};
+use crate::{Kv, KvError, KvRead, Seq, Tx, query, row, tables};
 
 /// A change to counts. Negative for removed mail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -146,10 +146,7 @@ pub(crate) fn change_domain(
         ..sum(&key, &old, change)?
     };
     let has_mail = put(tx.kv, &key, &new);
-    if !has_mail
-        && !row::exists(tx.kv, &tables::domain(domain))?
-        && query::level(tx.kv)? >= level::ORPHAN_CLEANUP
-    {
+    if !has_mail && !row::exists(tx.kv, &tables::domain(domain))? {
         health::forget(tx.kv, domain);
     }
     let before = old.bytes;
@@ -191,7 +188,7 @@ fn first_queued(
         return Ok(old.first_queued);
     }
     let is_empty = old.pending.checked_add_signed(change.pending) == Some(0);
-    if is_empty || query::level(kv)? < level::QUEUE_BEGINS {
+    if is_empty {
         return Ok(0);
     }
     let start = match old.pending {

@@ -9,9 +9,9 @@ use super::books::Books;
 use super::message_rows::{MessageRows, join};
 use crate::customers::allowance::Allowance;
 use crate::customers::audit;
-use crate::customers::usage::apply::Movement;
 use crate::mail::exit::EndReason;
 use crate::mail::finished::redeliver;
+use crate::migration::mail::deleted_on_hold;
 use crate::row::unreadable;
 use crate::{
     Act, Cause, Effect, Kv, KvError, Refusal, Reply, State, Tx, query, refuse, row, tables, wire,
@@ -174,11 +174,7 @@ fn change(
     for state in states {
         change_state(books, &mut rows, state, request, tx.effects);
     }
-    let movement = match request.how {
-        Disposal::Bounce => Movement::Returned,
-        _ => Movement::Discarded,
-    };
-    rows.put(tx, books, movement)?;
+    rows.put(tx, books)?;
     Ok(true)
 }
 
@@ -201,9 +197,7 @@ fn change_state(
             rows.deleted.on_hold |= row.on_hold;
             join(&mut rows.deleted, row);
             rows.deleted.discard_at_ms = now.plus(UNDELETE_TIME).0;
-            if books.has_fates() {
-                request.by.clone_into(&mut rows.deleted.deleted_by);
-            }
+            request.by.clone_into(&mut rows.deleted.deleted_by);
         }
         // The message was on hold before it was deleted.
         Disposal::Undelete if rows.deleted.on_hold => {
@@ -253,7 +247,7 @@ fn find_in_scope(
     for (table, states) in [
         (tables::REFUSED, &[State::Refused][..]),
         (tables::QUEUED, &[State::Queued]),
-        (tables::ON_HOLD, &[State::OnHold, State::Deleted]),
+        (tables::ON_HOLD, deleted_on_hold::STATES),
         (tables::DELETED, &[State::Deleted]),
     ] {
         let mut after = Vec::new();
@@ -262,10 +256,7 @@ fn find_in_scope(
             let page = kv.scan(&tables::of_domain(table, domain), &after, DISPOSE_MAX)?;
             for (key, value) in &page {
                 let queued: proto::QueueRow = row::decode(key, value)?;
-                let state = match queued.discard_at_ms {
-                    0 => states[0],
-                    _ => State::Deleted,
-                };
+                let state = deleted_on_hold::state(states[0], query::time(queued.discard_at_ms));
                 let id = wire::message_id(&queued.message).map_err(|e| unreadable(key, e))?;
                 if scope.contains(&state) && !found.contains(&id) {
                     found.push(id);

@@ -16,6 +16,7 @@ use crate::customers::submission::sent;
 use crate::customers::usage::apply::Movement;
 use crate::mail::exit::{self, EndReason, Ending};
 use crate::mail::message::{self, damage};
+use crate::migration::mail::deleted_on_hold;
 use crate::query::envelope_of;
 use crate::row::unreadable;
 use crate::{
@@ -76,12 +77,7 @@ impl<'a> MessageRows<'a> {
         let was_stored = stored.each_ref().map(Option::is_some);
         let reopened = stored.iter().flatten().map(|row| row.reopened_seq).max();
         let [queued, refused, mut on_hold, mut deleted] = stored.map(Option::unwrap_or_default);
-        // Below level 6, deleted mail is in the table of mail on hold.
-        if on_hold.discard_at_ms != 0 {
-            let later = mem::replace(&mut deleted, mem::take(&mut on_hold));
-            deleted.discard_at_ms = deleted.discard_at_ms.max(later.discard_at_ms);
-            join(&mut deleted, later);
-        }
+        deleted_on_hold::separate(&mut on_hold, &mut deleted);
         let mut rows = Self {
             domain,
             seq,
@@ -195,12 +191,10 @@ impl<'a> MessageRows<'a> {
         mut from: proto::QueueRow,
         effects: &mut Vec<Effect>,
     ) {
-        if books.has_fates() {
-            from.round = None;
-            // The message's lifetime may have ended meanwhile, and it must not expire before it is tried.
-            let time = (books.policy.hold).map_or(GRACE_TIME, |it| it.min(GRACE_TIME));
-            from.kept_until_ms = from.kept_until_ms.max(books.now.plus(time).0);
-        }
+        from.round = None;
+        // The message's lifetime may have ended meanwhile, and it must not expire before it is tried.
+        let time = (books.policy.hold).map_or(GRACE_TIME, |it| it.min(GRACE_TIME));
+        from.kept_until_ms = from.kept_until_ms.max(books.now.plus(time).0);
         self.queue(from, effects);
     }
 
@@ -217,24 +211,13 @@ impl<'a> MessageRows<'a> {
             .and_own(self.sender.as_ref() == Some(self.domain))
     }
 
-    /// Writes the rows, and enters the change into the books. If the message leaves the domain below level 6, the
-    /// usage counts it as `movement`. From level 6 on, its fates decide.
-    pub(crate) fn put(
-        mut self,
-        tx: &mut Tx<'_>,
-        books: &mut Books<'_>,
-        movement: Movement,
-    ) -> Result<(), KvError> {
+    /// Writes the rows, and enters the change into the books.
+    pub(crate) fn put(mut self, tx: &mut Tx<'_>, books: &mut Books<'_>) -> Result<(), KvError> {
         let is_damaged = self.is_damaged && !mutant("damaged-mail-is-not-held");
         let held = is_damaged.then(|| damage::hold(&mut self));
         let seq = self.seq;
         let counted = self.counted();
         let fates = exit::end(tx, books, seq, &self.envelope, &self.endings)?;
-        if !books.has_fates() && !self.deleted.recipients.is_empty() {
-            let on_hold = mem::replace(&mut self.on_hold, mem::take(&mut self.deleted));
-            self.on_hold.on_hold |= on_hold.on_hold;
-            join(&mut self.on_hold, on_hold);
-        }
         let [was_queued, ..] = self.was_stored;
         if was_queued == self.queued.recipients.is_empty() {
             books.in_domain += Change::default().and_queue_at(seq);
@@ -266,8 +249,7 @@ impl<'a> MessageRows<'a> {
         }
         let len = self.envelope.body.len;
         if was_here && !is_here {
-            let by_fates = Movement::from_fates(&fates).filter(|_| books.has_fates());
-            let movement = by_fates.unwrap_or(movement);
+            let movement = Movement::from_fates(&fates).unwrap_or(Movement::Discarded);
             books.messages.push((movement, len));
             books.left.push((self.reopened.unwrap_or(seq), movement));
             let close = if domains(&self.envelope).into_iter().eq([self.domain]) {

@@ -4,6 +4,7 @@ use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
 use super::queries::entry;
+use crate::migration::mail::deleted_on_hold;
 use crate::query::QueueEntry;
 use crate::{KvError, KvRead, Seq, State, row, tables};
 
@@ -50,8 +51,8 @@ pub fn open_at(
         let state = match table {
             tables::QUEUED => State::Queued,
             tables::REFUSED => State::Refused,
-            _ if row.discard_at.is_some() => State::Deleted,
-            _ => State::OnHold,
+            tables::ON_HOLD => deleted_on_hold::state(State::OnHold, row.discard_at),
+            _ => State::Deleted,
         };
         found.extend(states.contains(&state).then_some((state, row)));
     }
@@ -62,8 +63,7 @@ fn tables_of(states: &[State]) -> impl Iterator<Item = &'static [u8]> {
     let all: [(&[u8], &[State]); 5] = [
         (tables::QUEUED, &[State::Queued]),
         (tables::REFUSED, &[State::Refused]),
-        // Below level 6, deleted mail is here too.
-        (tables::ON_HOLD, &[State::OnHold, State::Deleted]),
+        (tables::ON_HOLD, deleted_on_hold::STATES),
         (tables::DELETED, &[State::Deleted]),
         (tables::FINISHED, &State::FINISHED),
     ];

@@ -8,11 +8,10 @@ use holdfast_proto::ledger as proto;
 use crate::mail::accept::quota;
 use crate::mail::domain::host;
 use crate::mail::round::Round;
+use crate::migration::mail::deleted_on_hold;
 use crate::query::{page_start, time};
 use crate::row::unreadable;
-use crate::{
-    Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, query, row, tables, wire,
-};
+use crate::{Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, row, tables, wire};
 
 /// An amount of open mail: queued, refused, on hold or deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,7 +61,7 @@ pub struct QueueEntry {
     pub was_client_named: bool,
     /// The finished message was queued again.
     pub is_redelivered: bool,
-    /// When the primary first answered. `None`: it has not, or did so below feature level 10.
+    /// When the primary first answered. `None`: it has not, or the time is unknown.
     pub first_answered_at: Option<Timestamp>,
     /// The reply code and status of that answer, such as `450 4.1.8`.
     pub first_codes: String,
@@ -269,11 +268,9 @@ pub fn on_hold(
     Ok(rows)
 }
 
-/// The domain's oldest message on hold. Mail that was deleted below feature level 6 can hide it for a day.
+/// The domain's oldest message on hold.
 pub fn oldest_on_hold(kv: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvError> {
-    const LOOKED_AT: usize = 256;
-    let rows = queue(kv, tables::ON_HOLD, domain, None, LOOKED_AT)?;
-    Ok(rows.into_iter().find(|row| row.discard_at.is_none()))
+    deleted_on_hold::first_on_hold(|limit| queue(kv, tables::ON_HOLD, domain, None, limit))
 }
 
 /// The last reply for each recipient of a queued or refused row that has got one.
@@ -311,12 +308,11 @@ pub fn unnotified(
     };
     let key = tables::in_queue(table, domain, seq);
     let row: proto::QueueRow = row::get(kv, &key)?.unwrap_or_default();
-    let level = query::level(kv)?;
     let answers: BTreeMap<u32, _> = row.answers.iter().map(|it| (it.recipient, it)).collect();
     let silence = |&to: &u32| {
         let why = match answers.get(&to) {
-            Some(answer) => Silence::after(envelope, answer, Cause::Expired, level),
-            None => Silence::for_recipient(envelope, to, Cause::Expired, false, level),
+            Some(answer) => Silence::after(envelope, answer, Cause::Expired),
+            None => Silence::for_recipient(envelope, to, Cause::Expired, false),
         };
         Some((to, why?))
     };

@@ -10,13 +10,11 @@ use holdfast_proto::ledger as proto;
 
 use super::books::Books;
 use super::message_rows::{MessageRows, answer};
-use crate::customers::usage::apply::Movement;
 use crate::mail::exit::EndReason;
 use crate::mail::notification::pending_dsn;
 use crate::mail::{fate, probation, round};
 use crate::{
-    Cause, Effect, KvError, Probation, Refusal, Reply, Seq, State, Tx, level, query, refuse, row,
-    tables,
+    Cause, Effect, KvError, Probation, Refusal, Reply, Seq, State, Tx, query, refuse, row, tables,
 };
 
 /// Messages that one Review checks, so that it does not delay the commands after it.
@@ -45,10 +43,7 @@ pub(crate) fn review(
         books.remote = domain.to_string();
     }
     let is_leased = query::lease(tx.kv, domain)?.is_some_and(|lease| lease.until > tx.now);
-    let is_alarm = books.level < level::TIMED_REFUSALS
-        || books.policy.probation == Probation::Endless
-        || books.level < level::ANSWER_LOG && query::has_level_9_alarm(tx.kv, domain)?;
-    let refused_cause = if is_alarm {
+    let refused_cause = if books.policy.probation == Probation::Endless {
         Cause::Expired
     } else {
         Cause::Refused
@@ -59,14 +54,10 @@ pub(crate) fn review(
             continue;
         };
         let purged = end_deleted(&mut rows, tx.now);
-        let mut movement = Movement::Discarded;
         if has_expired(&books, &mut rows) {
             if !round::apply::before_expiry(tx, &books, &mut rows)? {
                 let is_routine = routine.contains(queued);
                 expire(&books, &mut rows, is_leased, refused_cause, is_routine);
-                if !fate::is_forged(&rows.envelope, books.level) {
-                    movement = Movement::Returned;
-                }
             }
         } else {
             let retried = retry(&books, &mut rows, tx.effects);
@@ -75,7 +66,7 @@ pub(crate) fn review(
                 continue;
             }
         }
-        rows.put(tx, &mut books, movement)?;
+        rows.put(tx, &mut books)?;
         messages += 1;
     }
     books.close(tx)?;
@@ -148,7 +139,7 @@ fn end_deleted(rows: &mut MessageRows<'_>, now: Timestamp) -> bool {
 fn retry(books: &Books<'_>, rows: &mut MessageRows<'_>, effects: &mut Vec<Effect>) -> bool {
     let at = query::time(rows.refused.retry_at_ms);
     let due = rows.has(State::Refused)
-        && probation::is_due_for_retry(books.policy.probation, at, books.level, books.now);
+        && probation::is_due_for_retry(books.policy.probation, at, books.now);
     if due {
         let refused = rows.take(State::Refused);
         rows.queue(refused, effects);
@@ -171,7 +162,7 @@ fn send_delay_notice(
         return Ok(false);
     }
     rows.queued.delay_notified = true;
-    if fate::is_forged(&rows.envelope, books.level) {
+    if fate::is_forged(&rows.envelope) {
         return Ok(true);
     }
     let late = Vec::from_iter(

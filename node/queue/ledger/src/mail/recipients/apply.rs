@@ -37,7 +37,7 @@ pub(crate) fn set(
     let list = NameSet::listed(domain);
     let new = added.len() - list.among(tx.kv, &added)?.len();
     let names = before.saturating_sub(gone.len() as u64) + new as u64;
-    // A list that was longer before there was a limit may still get shorter.
+    // A list that is over the limit may still get shorter.
     if names > before && names > RECIPIENTS_MAX as u64 {
         return refuse(Refusal::TooManyRecipients);
     }
@@ -51,7 +51,7 @@ pub(crate) fn set(
     let removed = BTreeSet::from_iter(remove.iter().map(|name| listed_name(name)));
     let kept = BTreeSet::from_iter(list.among(tx.kv, &added)?);
     let is_written = |name: &&String| !kept.contains(name) || removed.contains(*name);
-    list.change(tx.kv, &removed, added.iter().filter(is_written), tx.now.0)?;
+    list.change(tx.kv, &removed, added.iter().filter(is_written))?;
     let new_row = proto::RecipientsRow {
         names,
         importing_until_ms: 0,

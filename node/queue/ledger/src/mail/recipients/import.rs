@@ -94,7 +94,7 @@ pub(crate) fn import(
     let gone: BTreeSet<String> = listed.iter().filter(is_gone).cloned().collect();
     let new: Vec<&String> = add.difference(&listed).collect();
     let after = listed.len() - gone.len() + new.len();
-    // A list from before there was a limit may still get shorter.
+    // A list that is over the limit may still get shorter.
     if after > listed.len() && after > RECIPIENTS_MAX {
         return refuse(Refusal::TooManyRecipients);
     }
@@ -102,7 +102,7 @@ pub(crate) fn import(
         Ok(loss) => loss.put(tx)?,
         Err(refusal) => return refuse(refusal),
     }
-    NameSet::listed(domain).change(tx.kv, &gone, new, tx.now.0)?;
+    NameSet::listed(domain).change(tx.kv, &gone, new)?;
     let list = proto::RecipientsRow {
         names: after as u64,
         importing_until_ms: 0,
@@ -113,27 +113,6 @@ pub(crate) fn import(
     }
     tx.kv.put(&import, &[]);
     Ok(Reply::Done)
-}
-
-/// Moves staged imports to the domain's new name. If two lists are merged, an import for one would overwrite the other.
-/// Then the pieces are deleted, so that ImportRecipients is refused.
-pub(crate) fn rename_domain(
-    kv: &mut dyn Kv,
-    from: &Domain,
-    into: &Domain,
-    has_two_lists: bool,
-) -> Result<(), KvError> {
-    for (key, piece) in kv.scan(tables::STAGED, &[], usize::MAX)? {
-        let piece: proto::StagedRow = row::decode(&key, &piece)?;
-        let is_of = |name: &Domain| piece.domain == name.as_str();
-        if has_two_lists && (is_of(from) || is_of(into)) {
-            kv.delete(&key);
-        } else if is_of(from) {
-            let domain = into.to_string();
-            row::put(kv, &key, &proto::StagedRow { domain, ..piece });
-        }
-    }
-    Ok(())
 }
 
 /// Ids begin with their time, so the stale ones come first. Returns whether there may be more.

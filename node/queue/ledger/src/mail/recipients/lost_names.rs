@@ -10,9 +10,7 @@ use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::name_set::NameSet;
-use crate::{
-    Kv, KvError, KvRead, RECIPIENTS_MAX, Refusal, Reply, Tx, level, query, refuse, row, tables,
-};
+use crate::{Kv, KvError, KvRead, RECIPIENTS_MAX, Refusal, Reply, Tx, query, refuse, row, tables};
 
 /// A list with this many names is long. A shorter one is typed by hand, and changes much.
 pub const LONG_LIST: u64 = 20;
@@ -28,8 +26,8 @@ pub fn is_collapse(listed: u64, gone: u64, lost: u64, found: u64) -> bool {
 }
 
 /// Whether a replacement that removes `gone` of the `listed` names of a short list looks like a failed export.
-pub fn is_wipe(level: u32, listed: u64, gone: u64, lost: u64) -> bool {
-    level >= level::SHORT_LISTS && lost == 0 && listed >= 2 && gone == listed
+pub fn is_wipe(listed: u64, gone: u64, lost: u64) -> bool {
+    lost == 0 && listed >= 2 && gone == listed
 }
 
 /// What a change of a list does to its lost names.
@@ -55,10 +53,9 @@ impl<'a> Loss<'a> {
             0 => Vec::new(),
             _ => NameSet::lost(domain).among(kv, added)?,
         };
-        let level = query::level(kv)?;
-        let is_guarded = level >= level::GRACE && !mutant("lost-names-are-rejected");
+        let is_guarded = !mutant("lost-names-are-rejected");
         let removed = gone.len() as u64;
-        let is_wiped = clear && !added.is_empty() && is_wipe(level, listed, removed, before.names);
+        let is_wiped = clear && !added.is_empty() && is_wipe(listed, removed, before.names);
         let collapses = is_guarded
             && (is_wiped || is_collapse(listed, removed, before.names, found.len() as u64));
         let lost: Vec<&String> = gone.iter().filter(|_| collapses).collect();
@@ -84,7 +81,7 @@ impl<'a> Loss<'a> {
             return Ok(());
         }
         let (found, lost) = (self.found.iter().copied(), self.lost.iter().copied());
-        NameSet::lost(self.domain).change(tx.kv, found, lost, 0)?;
+        NameSet::lost(self.domain).change(tx.kv, found, lost)?;
         let key = tables::lost(self.domain, "");
         let at_ms = if self.lost.is_empty() {
             self.before.at_ms

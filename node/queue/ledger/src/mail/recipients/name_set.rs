@@ -1,15 +1,15 @@
 //! Stores a sorted set of names, many in one row. So a command that replaces 100,000 names changes a few hundred rows.
 //!
 //! A row is a *page*. Its key ends with its last name, so the first row from a name's key on is that name's page. The
-//! last page may have the key [`OPEN_END`] instead, and then takes all later names. Below [`level::SMALL_COMMANDS`], each
-//! name has a row that lists no names. Such a row counts as a page with the name of its key.
+//! last page may have the key [`OPEN_END`] instead, and then takes all later names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
-use crate::{Kv, KvError, KvRead, level, query, row, tables};
+use crate::migration::mail::single_names;
+use crate::{Kv, KvError, KvRead, row, tables};
 
 const PAGE_NAMES_MAX: usize = 512;
 
@@ -26,7 +26,8 @@ struct Page {
     end: Vec<u8>,
     /// Sorted.
     names: Vec<String>,
-    is_packed: bool,
+    /// Whether a change may join the page with the next one.
+    may_join: bool,
 }
 
 impl NameSet {
@@ -84,44 +85,20 @@ impl NameSet {
         Ok(found)
     }
 
-    /// A name that is both removed and added stays. `since_ms` is stored only in the row of a single name.
+    /// A name that is both removed and added stays.
     pub(crate) fn change<'n>(
         &self,
         kv: &mut dyn Kv,
         remove: impl IntoIterator<Item = &'n String>,
         add: impl IntoIterator<Item = &'n String>,
-        since_ms: u64,
     ) -> Result<(), KvError> {
         let mut changes = BTreeMap::from_iter(remove.into_iter().map(|name| (name, false)));
         changes.extend(add.into_iter().map(|name| (name, true)));
-        // A restore can take a list from a copy with a higher level.
-        if query::level(kv)? >= level::SMALL_COMMANDS
-            || self.page_from(kv, &[])?.is_some_and(|page| page.is_packed)
-        {
-            return self.change_pages(kv, changes);
-        }
-        for (name, is_added) in changes {
-            let key = self.key(name.as_bytes());
-            if is_added {
-                let names = Vec::new();
-                row::put(kv, &key, &proto::RecipientRow { since_ms, names });
-            } else {
-                kv.delete(&key);
-            }
-        }
-        Ok(())
-    }
-
-    fn change_pages(
-        &self,
-        kv: &mut dyn Kv,
-        changes: BTreeMap<&String, bool>,
-    ) -> Result<(), KvError> {
         let mut changes = changes.into_iter().peekable();
         while let Some(&(first, _)) = changes.peek() {
             let mut page = self.take_page(kv, first.as_bytes())?;
             // A small page joins the next one, so that removals do not leave thousands of small pages.
-            if page.is_packed && page.names.len() < PAGE_NAMES_MAX / 2 && !page.is_open() {
+            if page.may_join && page.names.len() < PAGE_NAMES_MAX / 2 && !page.is_open() {
                 let next = self.take_page(kv, &page.end)?;
                 page.names.extend(next.names);
                 page.end = next.end;
@@ -145,7 +122,7 @@ impl NameSet {
             return Ok(Page {
                 end: vec![OPEN_END],
                 names: Vec::new(),
-                is_packed: true,
+                may_join: true,
             });
         };
         kv.delete(&self.key(&page.end));
@@ -161,8 +138,8 @@ impl NameSet {
                 _ => self.key(&[OPEN_END]),
             };
             let stored = proto::RecipientRow {
-                since_ms: 0,
                 names: page.to_vec(),
+                ..proto::RecipientRow::default()
             };
             row::put(kv, &key, &stored);
             names = rest;
@@ -171,7 +148,7 @@ impl NameSet {
 
     fn page_from(&self, kv: &dyn KvRead, name: &[u8]) -> Result<Option<Page>, KvError> {
         let key = self.key(name);
-        // A point look-up is cached, and finds the row of a single name.
+        // A point look-up is cached, and finds a page that ends with this name.
         if !name.is_empty()
             && let Some(value) = kv.get(&key)?
         {
@@ -183,16 +160,12 @@ impl NameSet {
 
     fn page(&self, key: &[u8], value: &[u8]) -> Result<Page, KvError> {
         let end = key.get(self.prefix.len()..).unwrap_or_default().to_vec();
-        let mut names = row::decode::<proto::RecipientRow>(key, value)?.names;
-        let is_packed = !names.is_empty();
-        if !is_packed {
-            let name = String::from_utf8(end.clone());
-            names.push(name.map_err(|error| row::unreadable(key, error))?);
-        }
+        let stored: proto::RecipientRow = row::decode(key, value)?;
+        let single = single_names::name(key, &stored)?;
         Ok(Page {
             end,
-            names,
-            is_packed,
+            may_join: single.is_none(),
+            names: single.map_or(stored.names, |name| vec![name]),
         })
     }
 
@@ -223,7 +196,7 @@ mod tests {
     use crate::MemoryKv;
 
     #[test]
-    fn the_pages_always_have_the_names_of_a_plain_set_also_across_an_upgrade() {
+    fn the_pages_always_have_the_names_of_a_plain_set() {
         let set = NameSet::lost(&Domain::parse("example.org").unwrap());
         let name = |number: usize| format!("n{:04}", number % 3_000);
         let all = BTreeSet::from_iter((0..3_000).map(name).chain([String::new()]));
@@ -231,16 +204,12 @@ mod tests {
         kv.put(&set.prefix, b"another row");
         let mut plain = BTreeSet::new();
         for round in 0..40 {
-            if round == 2 {
-                let level = level::SMALL_COMMANDS;
-                row::put(&mut kv, tables::LEVEL, &proto::LevelRow { level });
-            }
             let some = |seed: usize| {
                 let numbers = (seed * 617..).step_by(1 + seed % 3);
                 Vec::from_iter(numbers.take([40, 1, 1_500, 600, 2_900][seed % 5]).map(name))
             };
             let (remove, add) = (some(3 * round + 1), some(round));
-            set.change(&mut kv, &remove, &add, 7).unwrap();
+            set.change(&mut kv, &remove, &add).unwrap();
             for name in &remove {
                 plain.remove(name);
             }

@@ -127,7 +127,7 @@ pub fn is_list_partial(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError
 pub fn recipients_count(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
     match row::get::<proto::RecipientsRow>(kv, &tables::listed_count(domain))? {
         Some(counted) => Ok(counted.names),
-        // The list has not changed since the counter was introduced.
+        // The next change of the list stores its count.
         None => Ok(recipients(kv, domain, None, usize::MAX)?.len() as u64),
     }
 }

@@ -10,7 +10,6 @@ use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
 
 use super::step::{self, FailedAttempt, Setback};
 use super::{GREYLISTING_TIME, RESULT_KEPT, Round, RoundFailure, ServerRecord, TURN_TIME};
-use crate::mail::level8;
 use crate::mail::outcome::judge::{RetryDecision, RoundAgreement};
 use crate::mail::probation::health;
 use crate::mail::queue::books::Books;
@@ -69,10 +68,6 @@ impl RoundJudge {
     ) -> RetryDecision {
         let now = self.now;
         let has = |verdict| outcomes.iter().any(|outcome| outcome.verdict == verdict);
-        if has(AttemptStatus::Spared) {
-            // It was proposed before the upgrade was finalized. The node tries the message again.
-            return RetryDecision::stays_queued(None);
-        }
         let mut round = Round::from_row(&rows.queued);
         // The lifetime may have been prolonged.
         let expires_at = books.policy.expires_at(rows.envelope.received_at);
@@ -154,7 +149,7 @@ impl RoundJudge {
 }
 
 /// The nodes that take part in a round. Empty if only one node can deliver, as with ATRN.
-pub(crate) fn nodes_of_a_round(kv: &dyn KvRead, books: &Books<'_>) -> Result<Vec<NodeId>, KvError> {
+fn nodes_of_a_round(kv: &dyn KvRead, books: &Books<'_>) -> Result<Vec<NodeId>, KvError> {
     let on_duty = query::on_duty(kv)?;
     let session = query::receive_session(kv, books.domain)?;
     let is_atrn =
@@ -184,12 +179,10 @@ pub(crate) fn before_expiry(
         return Ok(false);
     }
     let is_down = query::reach(tx.kv, &books.owner)?.is_some_and(|reach| reach.down.is_some());
-    // From `level::TIMED_REFUSALS` on, no node is welcome.
-    let needs_no_round = !round.is_open() && level8::is_welcome(tx.kv, books, tried_by)?;
     let nodes = nodes_of_a_round(tx.kv, books)?.len();
     // Each attempt with an unknown result is made by another node, so by now all nodes have tried.
     let all_were_in_doubt = round.may_have_arrived() && rows.queued.doubts as usize >= nodes;
-    if nodes == 0 || is_down || needs_no_round || all_were_in_doubt {
+    if nodes == 0 || is_down || all_were_in_doubt {
         return Ok(false);
     }
     let mut refused = rows.take(State::Refused);

@@ -11,13 +11,15 @@
 //! `apply.rs` writes both. Replicas must agree, so a change of a number or a rule needs a new feature level.
 
 pub(crate) mod apply;
-pub(crate) mod server;
+mod server;
 mod step;
 
 use std::time::Duration;
 
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
+
+use crate::migration::mail::welcome_nodes;
 
 pub use proto::Failure as RoundFailure;
 pub use server::ServerRecord;
@@ -32,7 +34,7 @@ pub const GREYLISTING_TIME: Duration = Duration::from_secs(10 * 60);
 pub const RESULT_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 /// A round that still waits for a node restarts after this time. The server may accept one of the others by then.
-pub(crate) const OPEN_MAX: Duration = Duration::from_secs(4 * 3600);
+const OPEN_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// What follows the failure of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,8 +163,7 @@ impl Round {
         self.failed.clear();
         self.notes.set_failure(failure);
         self.notes.is_mixed = false;
-        self.notes.answers_differ = false;
-        self.notes.has_welcome_node = false;
+        welcome_nodes::round_begins(&mut self.notes);
         self.notes.blocked = 0;
         self.notes.ended_ms = 0;
     }

@@ -6,13 +6,14 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::RESULT_KEPT;
+use crate::migration::mail::welcome_nodes;
 use crate::{KvError, KvRead, row, tables};
 use proto::rounds_row::Node;
 
 /// The time of a node's last accepted message is this exact, so that most deliveries do not write the row.
 const PRECISION: Duration = Duration::from_secs(60);
 
-pub(crate) const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ServerRecord(pub(crate) proto::RoundsRow);
@@ -50,7 +51,7 @@ impl ServerRecord {
         if !is_within(node.accepted_ms, PRECISION, now) {
             node.accepted_ms = now.0;
         }
-        node.refusals = 0;
+        welcome_nodes::node_is_accepted(node);
         node.stalled_ms = 0;
         node.shut_out_ms = 0;
     }
@@ -73,13 +74,13 @@ impl ServerRecord {
         self.0.nodes.clear();
     }
 
-    pub(crate) fn for_node(&self, node: NodeId) -> Node {
+    fn for_node(&self, node: NodeId) -> Node {
         let found = self.0.nodes.iter().find(|known| known.id == node.0);
         found.copied().unwrap_or_default()
     }
 
     /// Also forgets the nodes of which nothing recent is known, such as former members.
-    pub(crate) fn entry(&mut self, node: NodeId, now: Timestamp) -> &mut Node {
+    fn entry(&mut self, node: NodeId, now: Timestamp) -> &mut Node {
         let nodes = &mut self.0.nodes;
         nodes.retain(|known| {
             is_within(known.accepted_ms.max(known.stalled_ms), HOUR, now)
@@ -98,6 +99,6 @@ impl ServerRecord {
 }
 
 /// A time of 0 is none.
-pub(crate) fn is_within(at_ms: u64, span: Duration, now: Timestamp) -> bool {
+fn is_within(at_ms: u64, span: Duration, now: Timestamp) -> bool {
     at_ms != 0 && now.since(Timestamp(at_ms)) < span
 }

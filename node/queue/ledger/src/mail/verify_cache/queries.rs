@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::query::{listed_name, policy};
 use crate::{
-    CachedAnswer, KvError, KvRead, RecipientStatus, SWEEP_ANSWERS_MAX, level, query, row, tables,
+    CachedAnswer, KvError, KvRead, RecipientStatus, SWEEP_ANSWERS_MAX, query, row, tables,
 };
 
 /// The primary's answer about a name, if it was asked. The empty name has the answer about a name that does not
@@ -52,8 +52,7 @@ pub fn cached_answers(
 
 /// Whether one ForgetAnswers deletes only a part of the domain's answers.
 pub fn has_many_cached_answers(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
-    Ok(of_domain(kv, domain)?.names > SWEEP_ANSWERS_MAX as u64
-        && query::level(kv)? >= level::SMALL_COMMANDS)
+    Ok(of_domain(kv, domain)?.names > SWEEP_ANSWERS_MAX as u64)
 }
 
 fn of_domain(kv: &dyn KvRead, domain: &Domain) -> Result<proto::VerifyCacheRow, KvError> {

@@ -12,11 +12,10 @@ use std::collections::BTreeSet;
 use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::customers::{cancellation, usage};
-use crate::level::{NEWEST, USAGE_WITHOUT_PLANS};
+use crate::customers::cancellation;
 use crate::{
-    Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, Tx, apply, members, query, row,
-    tables,
+    Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, Tx, apply, level, members,
+    migration, query, row, tables,
 };
 
 pub use other_copy::{MergeCounts, take_domains, take_messages};
@@ -106,15 +105,12 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
     };
     row::put(kv, tables::RESTORED, &new_row);
     cancellation::apply::restart_all(kv, Timestamp(at_ms))?;
-    // An older version does not know rehearsals, and would send mail. It cannot run at this level.
-    let level = if is_rehearsal { NEWEST } else { founding.level };
-    row::put(kv, tables::LEVEL, &proto::LevelRow { level });
-    if level >= USAGE_WITHOUT_PLANS {
-        let now = query::now(kv)?;
-        usage::apply::begin(kv, now)?;
+    members::duty::set_level(kv, founding.level);
+    if founding.level == level::NEWEST {
+        migration::rewrite::begin(kv);
     }
     for old in &old_members {
-        members::apply::remember_name(kv, old)?;
+        members::apply::remember_name(kv, old);
     }
     let member = founding.first.to_proto();
     row::put(kv, &tables::member(founding.first.id), &member);

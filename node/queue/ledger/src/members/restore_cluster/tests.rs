@@ -3,6 +3,7 @@ use holdfast_mail::{Address, BodyRef, Recipient, ReversePath, Timestamp};
 
 use super::*;
 use crate::customers::account::AccountChange;
+use crate::level::{NEWEST, PREVIOUS};
 use crate::members::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
 use crate::{AttemptResult, AttemptStatus, MemoryKv, Primary};
 
@@ -100,7 +101,7 @@ fn mail_and_domains_stay_and_the_members_of_the_old_cluster_go() {
         ca_certificate: vec![9],
         ca_key: vec![9],
         first: member(first_node(99).0, "new"),
-        level: 1,
+        level: NEWEST,
         at: Timestamp(2_000),
         purpose: Purpose::Recovery,
     };
@@ -533,7 +534,7 @@ fn rows_of_no_cluster_are_refused() {
         ca_certificate: Vec::new(),
         ca_key: Vec::new(),
         first: member(1, "new"),
-        level: 1,
+        level: NEWEST,
         at: Timestamp(2_000),
         purpose: Purpose::Recovery,
     };
@@ -544,10 +545,10 @@ fn rows_of_no_cluster_are_refused() {
 fn a_recovery_ends_after_a_day_or_by_a_command_and_a_rehearsal_never() {
     let at = Timestamp(2_000);
     let day = std::time::Duration::from_secs(24 * 3600);
-    for (purpose, old_level, level, after_a_day, after_the_command) in [
-        (Purpose::Recovery, NEWEST, NEWEST, false, false),
-        (Purpose::Recovery, 6, 6, false, true),
-        (Purpose::Rehearsal, 6, NEWEST, true, true),
+    for (purpose, level, keeps_waiting) in [
+        (Purpose::Recovery, NEWEST, false),
+        (Purpose::Recovery, PREVIOUS, false),
+        (Purpose::Rehearsal, PREVIOUS, true),
     ] {
         let Old { mut kv, when } = Old::new();
         let founding = Founding {
@@ -555,7 +556,7 @@ fn a_recovery_ends_after_a_day_or_by_a_command_and_a_rehearsal_never() {
             ca_certificate: Vec::new(),
             ca_key: Vec::new(),
             first: member(100, "new"),
-            level: old_level,
+            level,
             at,
             purpose,
         };
@@ -567,9 +568,9 @@ fn a_recovery_ends_after_a_day_or_by_a_command_and_a_rehearsal_never() {
         };
         assert_eq!(query::level(&kv).unwrap(), level);
         assert!(awaits(&kv, at.plus(day / 2)));
-        assert_eq!(awaits(&kv, at.plus(day)), after_a_day);
+        assert_eq!(awaits(&kv, at.plus(day)), keeps_waiting);
         apply(&mut kv, when, &Command::EndRecovery, &mut Vec::new()).unwrap();
-        assert_eq!(awaits(&kv, at), after_the_command, "{purpose:?} at {level}");
+        assert_eq!(awaits(&kv, at), keeps_waiting, "{purpose:?} at {level}");
     }
 }
 

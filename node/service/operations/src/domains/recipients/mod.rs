@@ -159,8 +159,7 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
         [listed.len(), difference.removed.len(), lost.len(), found].map(|names| names as u64);
     let mut lost_after = lost - found;
     let is_replacement = change.clear && !add.is_empty();
-    if is_collapse(listed, removed, lost, found)
-        || is_replacement && is_wipe(query::level(view)?, listed, removed, lost)
+    if is_collapse(listed, removed, lost, found) || is_replacement && is_wipe(listed, removed, lost)
     {
         lost_after += removed;
     }

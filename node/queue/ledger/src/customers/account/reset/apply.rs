@@ -20,7 +20,7 @@ pub(crate) fn propose_address(
     let Some(account) = query::account(tx.kv, name)?.filter(|it| it.epoch == epoch) else {
         return refuse(Refusal::SessionEnded);
     };
-    if !query::may_have_reset(tx.kv, &account)? {
+    if !query::may_have_reset(&account) {
         return refuse(Refusal::NoReset);
     }
     let parsed = Address::from_stored(address).ok();

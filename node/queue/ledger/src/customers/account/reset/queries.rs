@@ -5,12 +5,10 @@ use holdfast_proto::ledger as proto;
 
 use super::{LINK_TIME, LINKS_MAX};
 use crate::customers::account::Account;
-use crate::{KvError, KvRead, level, query, row, tables};
+use crate::{KvError, KvRead, query, row, tables};
 
-pub fn may_have_reset(kv: &dyn KvRead, account: &Account) -> Result<bool, KvError> {
-    Ok(account.role.is_none()
-        && !account.password.is_empty()
-        && query::level(kv)? >= level::SINGLE_SIGN_ON)
+pub fn may_have_reset(account: &Account) -> bool {
+    account.role.is_none() && !account.password.is_empty()
 }
 
 /// Whether the address is in no domain of the cluster, nor below one. Only the account's own orders count, because any
@@ -71,7 +69,7 @@ pub fn is_reset_link(
 fn can_reset(kv: &dyn KvRead, account: &Account) -> Result<bool, KvError> {
     let address = account.reset_address.as_deref();
     match address.map(Address::from_stored) {
-        Some(Ok(address)) => Ok(may_have_reset(kv, account)? && is_outside(kv, account, &address)?),
+        Some(Ok(address)) => Ok(may_have_reset(account) && is_outside(kv, account, &address)?),
         _ => Ok(false),
     }
 }
