@@ -17,7 +17,7 @@ macro_rules! with_plan_settings {
     };
     // `$how` combines the two values of each field.
     ($to:expr, $from:expr, $how:expr) => {
-        $crate::with_plan_settings!($to, $from, $how; hold_ms keep_finished_ms quota_bytes quota_messages full_for_good
+        $crate::with_plan_settings!($to, $from, $how; lifetime_ms keep_finished_ms quota_bytes quota_messages full_for_good
             probe_ms ping send_recipients delay_ms keep_delivered_ms keep_readable notify_after_ms server_change_ms
             connections atrn sender_check filter)
     };

@@ -474,14 +474,17 @@ mod tests {
             .contains("content")
         );
         let full = began(Fault::DiskFull);
-        let gave_way = [
+        let was_evicted = [
             days(6.0),
             reported(PROVEN),
             without(State::Bounced, Content::GaveWay),
         ];
-        assert!(faults(PROVEN, &gave_way).contains("content"));
+        assert!(faults(PROVEN, &was_evicted).contains("content"));
         assert_eq!(
-            faults(PROVEN, &[std::slice::from_ref(&full), &gave_way].concat()),
+            faults(
+                PROVEN,
+                &[std::slice::from_ref(&full), &was_evicted].concat()
+            ),
             ""
         );
         let only_trace = [full, days(6.0), without(State::Dropped, Content::GaveWay)];

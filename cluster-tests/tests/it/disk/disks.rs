@@ -116,8 +116,8 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
                 .fill(DISK_FREE_MIN_BYTES / 16 * 15);
         }
         wait_for_timer("copies to be deleted early", BODY_KEPT, || {
-            let has_given_way = |row: &Row| row.content == Some(Content::GaveWay);
-            office.look().iter().any(has_given_way).then_some(())
+            let was_evicted = |row: &Row| row.content == Some(Content::GaveWay);
+            office.look().iter().any(was_evicted).then_some(())
         });
         // No operator has made room.
         send(Sender::Authenticated, "reader", 1000);

@@ -27,10 +27,10 @@ pub(super) async fn set(
         step_bytes: plan.step_bytes,
         step_price: plan.step_price,
         mx_hosts: plan.mx_hosts,
-        reading: plan.reading,
+        inboxes: plan.inboxes,
         ..PlanChange::default()
     };
-    let consequences = match plan.reading {
+    let consequences = match plan.inboxes {
         Some(false) => consequences::of_plan_without_reading(&call.cluster()?, &plan.name).await?,
         _ => None,
     };
@@ -71,7 +71,7 @@ fn to_wire(plan: Plan) -> wire::Plan {
         step_bytes: Some(plan.step_bytes),
         step_price: Some(plan.step_price),
         mx_hosts: Some(plan.mx_hosts),
-        reading: Some(plan.reading),
+        inboxes: Some(plan.inboxes),
         domains: plan.domains,
         ..wire::Plan::default()
     };
@@ -137,8 +137,8 @@ fn usage_to_wire(usage: Usage) -> wire::Usage {
         accepted_bytes: usage.accepted.bytes,
         delivered_messages: usage.delivered.messages,
         delivered_bytes: usage.delivered.bytes,
-        returned_messages: usage.returned.messages,
-        returned_bytes: usage.returned.bytes,
+        bounced_messages: usage.bounced.messages,
+        bounced_bytes: usage.bounced.bytes,
         sent_messages: usage.sent.messages,
         sent_bytes: usage.sent.bytes,
         discarded_messages: usage.discarded.messages,

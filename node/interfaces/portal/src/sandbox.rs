@@ -97,7 +97,7 @@ async fn prepare_inboxes(
 }
 
 async fn turn_inboxes_on(portal: &Portal, person: &Person, domain: &Domain) -> Result<(), Problem> {
-    let reading = Command::SetReading {
+    let reading = Command::SwitchInboxes {
         domain: domain.clone(),
         on: true,
     };

@@ -177,7 +177,7 @@ fn plan(change: &PlanChange) -> String {
         step_bytes,
         step_price,
         mx_hosts,
-        reading,
+        inboxes,
         ..
     } = change;
     let for_domains = with_plan_settings!(PolicyChange::default(), change);
@@ -191,7 +191,7 @@ fn plan(change: &PlanChange) -> String {
         ("step-price", step_price.map(coins)),
         (
             "reading",
-            reading.map(|may| if may { "yes" } else { "no" }.to_owned()),
+            inboxes.map(|may| if may { "yes" } else { "no" }.to_owned()),
         ),
         ("hosts", mx_hosts.map(|hosts| hosts.to_string())),
     ];
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn what_was_set_is_told_as_it_is_typed() {
         let change = PolicyChange {
-            hold_ms: Some(864_000_000),
+            lifetime_ms: Some(864_000_000),
             probation_ms: Some(u64::MAX),
             listed_only: Some(true),
             verify: Some(false),

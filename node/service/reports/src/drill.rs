@@ -44,7 +44,7 @@ pub fn planned(cluster: &Cluster, plan: &DrillPlan) -> Drill {
     Drill {
         kind: kind_name(plan.kind()).to_owned(),
         nodes: plan.nodes.iter().map(|node| name(*node)).collect(),
-        conductor: name(plan.coordinator),
+        coordinator: name(plan.coordinator),
         region: plan.region.clone(),
         duration_ms: plan.duration_ms,
         rate: plan.rate,
@@ -109,7 +109,7 @@ pub fn plan(drill: &Drill, time: &str) -> String {
     };
     format!(
         "{what} for {time}, with {} test messages per second. {} runs the drill.",
-        drill.rate, drill.conductor
+        drill.rate, drill.coordinator
     )
 }
 

@@ -81,8 +81,8 @@ fn brief_to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, Kv
         source: summary.source.map(source::to_wire),
         suspended_since_ms: summary.suspended.map_or(0, |since| since.0),
         created_at_ms: summary.created_at.0,
-        held_messages: summary.open.messages,
-        held_bytes: summary.open.bytes,
+        stored_messages: summary.open.messages,
+        stored_bytes: summary.open.bytes,
         now_ms: now().0,
         ..wire::Domain::default()
     };
@@ -114,7 +114,7 @@ fn brief_to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, Kv
         paused_until_ms: query::policy(view, name)?
             .pause()
             .map_or(0, |it| it.until.0),
-        askers: Some(pickup_acl_to_wire(&query::pickup_acl(view, name)?)),
+        pickup_acl: Some(pickup_acl_to_wire(&query::pickup_acl(view, name)?)),
         ..domain
     })
 }
@@ -238,7 +238,7 @@ pub(super) fn networks(texts: &[String]) -> Result<Vec<Network>, Error> {
 /// Sets the clients that may ask for a domain's queued mail.
 pub(super) async fn set_pickup_acl(
     call: &Call,
-    request: wire::AskersSetRequest,
+    request: wire::PickupAclSetRequest,
 ) -> Result<wire::Empty, Error> {
     let domain = parse(&call.cluster()?, &request.domain)?;
     if request.networks.len() > NETWORKS_MAX {

@@ -14,7 +14,7 @@ use crate::{Call, pages};
 
 const PAGE: usize = 500;
 
-pub(crate) fn list(call: &Call, domain: &str) -> Result<ResultStream<wire::Knowns>, Error> {
+pub(crate) fn list(call: &Call, domain: &str) -> Result<ResultStream<wire::CachedAnswers>, Error> {
     let cluster = call.cluster()?;
     let view = cluster.view();
     let domain = names::parse(&cluster, domain)?;
@@ -23,7 +23,7 @@ pub(crate) fn list(call: &Call, domain: &str) -> Result<ResultStream<wire::Known
     }
     let policy = query::policy(&view, &domain)?;
     let members = cluster.members();
-    let shown = move |(name, known): (String, holdfast_ledger::CachedAnswer)| wire::Known {
+    let shown = move |(name, known): (String, holdfast_ledger::CachedAnswer)| wire::CachedAnswer {
         name,
         takes: known.takes,
         at_ms: known.at.0,
@@ -44,13 +44,13 @@ pub(crate) fn list(call: &Call, domain: &str) -> Result<ResultStream<wire::Known
         let first = catch_all.take().map(|known| (String::new(), known));
         let list = first.into_iter().chain(page).map(&shown).collect();
         let now_ms = now().0;
-        Ok((wire::Knowns { list, now_ms }, last))
+        Ok((wire::CachedAnswers { list, now_ms }, last))
     }))
 }
 
 pub(crate) async fn forget(
     call: &Call,
-    request: wire::UnlearnRequest,
+    request: wire::VerifyCacheForgetRequest,
 ) -> Result<wire::Empty, Error> {
     let cluster = call.cluster()?;
     let domain = names::parse(&cluster, &request.domain)?;

@@ -33,7 +33,7 @@ pub(super) async fn dispose(
         ))
     })?;
     let which = request.which.unwrap_or_default();
-    let states = match (request.held, how) {
+    let states = match (request.also_queued, how) {
         (false, _) => filter(&which)?.states,
         (true, Disposal::Discard) => State::OPEN.to_vec(),
         // Deleted mail is mostly spam with forged senders.

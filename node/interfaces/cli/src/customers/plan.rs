@@ -137,7 +137,7 @@ pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Resul
 fn plan_from_options(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Failure> {
     shortened::check_unit(
         &format!("the plan {name} was not set"),
-        offer.settings.0.hold_ms,
+        offer.settings.0.lifetime_ms,
         offer.yes,
     )?;
     let step_price = offer.step_price.clone();
@@ -161,7 +161,7 @@ fn plan_from_options(name: &str, price: Option<Money>, offer: &Offer) -> Result<
         currency: price.or(step_price).map(|money| money.currency),
         step_bytes: offer.step,
         mx_hosts: offer.hosts,
-        reading: offer.reading,
+        inboxes: offer.reading,
         ..Shown::default()
     };
     Ok(with_plan_settings!(plan, policy))
@@ -274,7 +274,7 @@ fn terms(plan: &Shown) -> Vec<(&'static str, String)> {
         ("hosts", plan.mx_hosts.map(hosts)),
         (
             "reading",
-            plan.reading
+            plan.inboxes
                 .map(|it| if it { "yes" } else { "no" }.to_owned()),
         ),
     ];
@@ -358,7 +358,7 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
             set("ping"),
             plan.domains.to_string(),
             set("keep-finished"),
-            if plan.reading == Some(false) {
+            if plan.inboxes == Some(false) {
                 "no"
             } else {
                 "yes"
@@ -382,7 +382,7 @@ fn as_json(plan: &Shown) -> Value {
     value["step_price"] =
         json!(has_steps.then(|| money::decimal(plan.step_price().into(), currency)));
     value["mx_hosts"] = json!((plan.mx_hosts() > 0).then(|| plan.mx_hosts()));
-    value["reading"] = json!(plan.reading != Some(false));
+    value["reading"] = json!(plan.inboxes != Some(false));
     value["domains"] = json!(plan.domains);
     value
 }

@@ -246,7 +246,7 @@ impl Scene<'_> {
         loop {
             if let Ok(status) = self.sandbox.status().await
                 && status::is_healthy(&status)
-                && status.held_messages == 0
+                && status.stored_messages == 0
                 && status
                     .nodes
                     .iter()

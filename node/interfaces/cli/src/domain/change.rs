@@ -203,7 +203,7 @@ pub(crate) async fn set(
         "set"
     };
     let failed = format!("{} was not {verb}", asked.name);
-    shortened::check_unit(&failed, asked.settings.0.hold_ms, asked.yes)?;
+    shortened::check_unit(&failed, asked.settings.0.lifetime_ms, asked.yes)?;
     let domain = request(asked, known);
     if asked.route == Route::default() {
         return send(client, Some(domain), None, &failed).await;
@@ -344,7 +344,7 @@ async fn set_and_print(
             let undo = undo_options(
                 before.as_ref(),
                 &asked.subscription,
-                asked.settings.0.hold_ms.is_some(),
+                asked.settings.0.lifetime_ms.is_some(),
                 shortened,
             );
             output.lines(&shortened::lines(shortened, &set, &undo, !asked.dry_run))?;
@@ -371,7 +371,7 @@ pub(super) fn undo_options(
     if before.extra_steps > 0 {
         options.push_str(&format!(" --extra-steps {}", before.extra_steps));
     }
-    let lifetime = |policy: Option<Policy>| policy.and_then(|policy| policy.hold_ms);
+    let lifetime = |policy: Option<Policy>| policy.and_then(|policy| policy.lifetime_ms);
     let was_of_plan = lifetime(before.own).is_none()
         && lifetime(before.policy) == Some(shortened.lifetime_before_ms);
     if was_of_plan && !names_lifetime {
@@ -495,12 +495,12 @@ mod tests {
         let before = Shown {
             policy: Some(Policy {
                 quota_bytes: Some(0),
-                hold_ms: Some(432_000_000),
+                lifetime_ms: Some(432_000_000),
                 keep_delivered_ms: Some(0),
                 ..Policy::default()
             }),
             own: Some(Policy {
-                hold_ms: Some(432_000_000),
+                lifetime_ms: Some(432_000_000),
                 ..Policy::default()
             }),
             ..Shown::default()
@@ -510,7 +510,7 @@ mod tests {
             settings: Settings(Policy {
                 quota_bytes: Some(500_000_000),
                 keep_delivered_ms: Some(0),
-                hold_ms: Some(432_000_000),
+                lifetime_ms: Some(432_000_000),
                 ..Policy::default()
             }),
             subscription: Subscription {

@@ -104,7 +104,7 @@ mod tests {
             .iter()
             .find(|setting| setting.name == "hold")
             .unwrap();
-        let ms = |text: &str| parse(hold, text).map(|change| change.hold_ms);
+        let ms = |text: &str| parse(hold, text).map(|change| change.lifetime_ms);
         for text in ["36h", "PT36H", "1d12h", "1.5d", "36 hours"] {
             assert_eq!(ms(text), Ok(Some(129_600_000)), "{text}");
         }

@@ -1,6 +1,6 @@
 //! `holdfast domain pickup-acl`: the clients that may ask for delivery with ETRN, finger or ATRN.
 
-use holdfast_admin_proto::AskersSetRequest;
+use holdfast_admin_proto::PickupAclSetRequest;
 use holdfast_proto::ledger::PickupAcl;
 use serde_json::json;
 
@@ -24,8 +24,8 @@ pub(super) async fn run(
 }
 
 /// `who`: `anybody`, `nobody`, or networks.
-pub(super) fn request(name: &str, who: &[String]) -> AskersSetRequest {
-    AskersSetRequest {
+pub(super) fn request(name: &str, who: &[String]) -> PickupAclSetRequest {
+    PickupAclSetRequest {
         domain: name.to_owned(),
         anybody: who == ["anybody"],
         networks: match who {

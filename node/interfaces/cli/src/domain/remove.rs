@@ -89,7 +89,7 @@ pub(super) async fn cancel(
     let asked = client::by_name(&name);
     let failed = format!("{name} was not cancelled");
     let messages = match client::answer(&failed, client.domain_get(asked.clone())).await {
-        Ok(shown) => Some(shown.held_messages),
+        Ok(shown) => Some(shown.stored_messages),
         Err(failure) if !yes => return Err(failure),
         // The cancellation reports the error.
         Err(_) => None,

@@ -63,7 +63,7 @@ pub(crate) fn lines(shortened: &Shortened, set: &str, undo: &str, is_done: bool)
 /// The option that brings the former lifetime back: `--lifetime 30d`.
 pub(crate) fn former_lifetime(shortened: &Shortened) -> String {
     let former = Policy {
-        hold_ms: Some(shortened.lifetime_before_ms),
+        lifetime_ms: Some(shortened.lifetime_before_ms),
         ..Policy::default()
     };
     let is_short = (1..HOUR_MS).contains(&shortened.lifetime_before_ms);

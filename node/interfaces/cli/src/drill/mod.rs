@@ -449,7 +449,7 @@ pub(crate) fn as_json(drill: &DrillRecord) -> Value {
         "kind": drill.kind,
         "region": drill.region,
         "nodes": drill.nodes,
-        "conductor": drill.conductor,
+        "conductor": drill.coordinator,
         "began_at": output::rfc3339(drill.began_at_ms),
         "duration_ms": drill.duration_ms,
         "rate": drill.rate,

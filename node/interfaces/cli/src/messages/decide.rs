@@ -119,7 +119,7 @@ pub(super) async fn run(
         how: how.to_owned(),
         ids: which.ids.clone(),
         which: Some(selected),
-        held: decision.also_queued,
+        also_queued: decision.also_queued,
         dry_run: which.dry_run,
         by: std::env::var("SUDO_USER")
             .or_else(|_| std::env::var("USER"))

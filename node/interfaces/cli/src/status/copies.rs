@@ -9,7 +9,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::{self, Now, Output};
 
 pub(super) fn sentences(status: &StatusReply) -> Vec<String> {
-    let fewest = status.copies_min.filter(|_| status.held_messages > 0);
+    let fewest = status.copies_min.filter(|_| status.stored_messages > 0);
     let fewest = fewest.map(|copies| format!("Minimum replicas of any message: {copies}."));
     let unreadable = status.unreadable.iter();
     let unreadable = unreadable.map(|id| format!("No node that answers can read {id}."));

@@ -46,8 +46,8 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
             "not_using": rotation.not_using,
         })),
         "level": status.level,
-        "held_messages": status.held_messages,
-        "held_bytes": status.held_bytes,
+        "held_messages": status.stored_messages,
+        "held_bytes": status.stored_bytes,
         "nodes": status.nodes.iter().map(|node| json!({
             "id": node.id,
             "name": node.name,
@@ -76,7 +76,7 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
             "disk_total_bytes": node.disk_total_bytes,
             "bodies_missing": node.bodies_missing,
             "bodies_unchecked": node.bodies_unchecked,
-            "held": node.held,
+            "held": node.stored,
             "disk_low": node.disk_low,
             "takes_mail": takes_mail(node),
             "port_25_unreachable": node.port_25_unreachable,
@@ -115,7 +115,7 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
         })).collect::<Vec<_>>(),
         "domains_more": status.domains_more,
         "waiting_messages": status.waiting_messages,
-        "given_back": status.returned.iter().map(|one| json!({
+        "given_back": status.bounced.iter().map(|one| json!({
             "domain": one.domain,
             "messages": one.messages,
             "last_at": output::rfc3339(one.last_ms),

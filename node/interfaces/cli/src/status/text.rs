@@ -93,7 +93,7 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
     if !status.domains.is_empty() {
         lines.extend(table_lines(&domains(status), columns));
     }
-    for one in &status.returned {
+    for one in &status.bounced {
         let ago = Now(status.now_ms).age(one.last_ms);
         lines.push(format!(
             "Bounced: {} for {}, the last {ago} ago.",
@@ -170,12 +170,12 @@ pub(super) fn finished(status: &StatusReply) -> Option<String> {
 /// How much mail there is, and how much of it is queued.
 pub(super) fn mail(status: &StatusReply) -> String {
     let queued = status.waiting_messages;
-    let all = status.held_messages;
+    let all = status.stored_messages;
     if all == 0 {
         return "No mail is queued.".to_owned();
     }
     let count = output::count(all, "message");
-    let size = output::bytes(status.held_bytes);
+    let size = output::bytes(status.stored_bytes);
     if queued >= all {
         return format!("Queued: {count}, {size}.");
     }
@@ -213,7 +213,7 @@ fn nodes(status: &StatusReply, part: Part) -> comfy_table::Table {
             "LAG" => node.lag.to_string(),
             "RTT" => rtt(node.rtt_micros),
             // Every node stores all mail, and this counts it in every state.
-            "MAIL" => node.held.to_string(),
+            "MAIL" => node.stored.to_string(),
             "FREE" => disk(node),
             "VERSION" => node.version.clone(),
             _ => node.smtp_name.clone(),
@@ -313,7 +313,7 @@ pub(super) fn disk(node: &NodeStatus) -> String {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_admin_proto::Returned;
+    use holdfast_admin_proto::Bounced;
 
     use super::*;
     use crate::status::tests::node;
@@ -325,7 +325,7 @@ mod tests {
             role: role.into(),
             lag: id - 1,
             rtt_micros: (id - 1) * 40_500,
-            held: 318,
+            stored: 318,
             disk_free_bytes: 71,
             disk_total_bytes: 100,
             version: "0.6.0".into(),
@@ -359,10 +359,10 @@ mod tests {
                 },
             ],
             health: "Degraded: n3 not answering.".into(),
-            held_messages: 318,
-            held_bytes: 41_200_000,
+            stored_messages: 318,
+            stored_bytes: 41_200_000,
             waiting_messages: 316,
-            returned: vec![Returned {
+            bounced: vec![Bounced {
                 domain: "late.example".into(),
                 messages: 3,
                 last_ms: 5_080_000,

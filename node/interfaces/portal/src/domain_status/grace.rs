@@ -33,7 +33,7 @@ impl Grace {
         let key = (
             domain.clone(),
             grace.since.0,
-            query::policy(view, domain)?.hold,
+            query::policy(view, domain)?.lifetime,
         );
         portal.graces.get(&key, || {
             Ok(Shortened::running(view, domain, now)?.map(|mail| Self {

@@ -83,7 +83,7 @@ impl Bounced {
         let month = Month::containing(now);
         let usage = query::own_usage(view, domain, month)?;
         Ok(Self {
-            messages: usage.map_or(0, |usage| usage.returned.messages),
+            messages: usage.map_or(0, |usage| usage.bounced.messages),
             since: counted_since.max(month.start()),
         })
     }
@@ -110,7 +110,7 @@ fn has_only_delivered(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Res
         Month::containing(Timestamp(this.start().0.saturating_sub(1))),
     ] {
         let usage = query::own_usage(view, domain, month)?;
-        if usage.is_some_and(|usage| usage.returned.messages + usage.discarded.messages > 0) {
+        if usage.is_some_and(|usage| usage.bounced.messages + usage.discarded.messages > 0) {
             return Ok(false);
         }
     }
@@ -180,7 +180,7 @@ impl DomainStatus {
 
     /// Whether the domain's plan allows inboxes.
     pub(super) fn offers_reading(&self) -> bool {
-        self.policy.reading != Reading::Forbidden
+        self.policy.inboxes != Reading::Forbidden
     }
 
     /// Whether all mail that the cluster has accepted lately was delivered.

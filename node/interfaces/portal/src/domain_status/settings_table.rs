@@ -26,7 +26,7 @@ pub(crate) fn read(view: &dyn KvRead, domain: &Domain) -> Result<Vec<SettingRow>
         (false, false) => "Off: every address is accepted",
     };
     let lifetime = policy
-        .hold
+        .lifetime
         .map_or_else(|| "No limit".to_owned(), span_in_words);
     let refused = match policy.probation {
         Probation::Endless => "Kept until someone decides".to_owned(),
@@ -42,7 +42,7 @@ pub(crate) fn read(view: &dyn KvRead, domain: &Domain) -> Result<Vec<SettingRow>
         Filter::Mark => "Marks spam",
         Filter::Refuse => "Rejects spam",
     };
-    let webmail = match policy.reading {
+    let webmail = match policy.inboxes {
         Reading::On => "On",
         Reading::Off => "Off",
         Reading::Forbidden => "Not in the plan",

@@ -57,9 +57,9 @@ pub async fn mail_to_copy(replica: &Replica, members: &[wire::Member]) -> Option
         replica.learn_address(member.id, &member.cluster_address);
         let status = replica.request_status(member.id).await.ok();
         if let Some(tally) = status.filter(|it| it.voter).and_then(|it| it.tally) {
-            let unseen = tally.held.saturating_sub(replica.bodies().received());
+            let unseen = tally.stored.saturating_sub(replica.bodies().received());
             return Some(MailToCopy {
-                queued: tally.held,
+                queued: tally.stored,
                 bodies: unseen.max(replica.status().bodies_missing),
             });
         }

@@ -315,7 +315,7 @@ fn without_lists(mut status: wire::MemberStatus) -> wire::MemberStatus {
         missing: Vec::new(),
         unreadable: Vec::new(),
         tries: Vec::new(),
-        returned: Vec::new(),
+        bounced: Vec::new(),
         clients_unknown: Vec::new(),
         blocked: Vec::new(),
         incidents: Vec::new(),

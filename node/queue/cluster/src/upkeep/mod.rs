@@ -213,7 +213,7 @@ async fn eviction(replica: &Replica) -> Result<Option<Command>, KvError> {
     let kept = query::finished_total(&view)?.content_bytes;
     let content_bytes = kept.saturating_sub(replica.0.disk_space.wanted());
     if !is_minority {
-        return Ok(Some(Command::GiveWay { content_bytes }));
+        return Ok(Some(Command::EvictContent { content_bytes }));
     }
     let may_evict = query::can_evict_copies(&view)?;
     Ok(may_evict.then_some(Command::EvictCopies { content_bytes }))

@@ -78,7 +78,7 @@ pub struct Activity {
     tries: Mutex<BTreeMap<Domain, Attempts>>,
     bounced: Mutex<BTreeMap<Bounced, u64>>,
     /// How many messages of a domain expired, and when that happened last.
-    returned: Mutex<BTreeMap<Domain, (u64, Timestamp)>>,
+    bounced_by_domain: Mutex<BTreeMap<Domain, (u64, Timestamp)>>,
     /// Domains whose primaries refuse XCLIENT or the PROXY header, and why.
     clients_unknown: Mutex<BTreeMap<Domain, String>>,
     blocked: Blocked,
@@ -170,14 +170,16 @@ impl Activity {
     pub fn count_bounced(&self, domain: &Domain, messages: u64, why: Bounced) {
         *self.bounced.lock().entry(why).or_default() += messages;
         if why == Bounced::Expired {
-            let mut returned = self.returned.lock();
-            let (count, last) = returned.entry(domain.clone()).or_default();
+            let mut bounced_by_domain = self.bounced_by_domain.lock();
+            let (count, last) = bounced_by_domain.entry(domain.clone()).or_default();
             (*count, *last) = (*count + messages, holdfast_cluster::now());
-            if returned.len() > EXPIRED_DOMAINS_MAX {
-                let others = returned.iter().filter(|(other, _)| *other != domain);
+            if bounced_by_domain.len() > EXPIRED_DOMAINS_MAX {
+                let others = bounced_by_domain
+                    .iter()
+                    .filter(|(other, _)| *other != domain);
                 let oldest = others.min_by_key(|(_, (_, last))| *last);
                 if let Some(oldest) = oldest.map(|(domain, _)| domain.clone()) {
-                    returned.remove(&oldest);
+                    bounced_by_domain.remove(&oldest);
                 }
             }
         }
@@ -225,7 +227,7 @@ impl Activity {
         status.tally = Some(wire::Tally {
             accepted: self.accepted.load(Ordering::Relaxed),
             delivered: self.delivered.load(Ordering::Relaxed),
-            held: query::total(view).map_or(0, |total| total.messages),
+            stored: query::total(view).map_or(0, |total| total.messages),
         });
         status.closed = self.is_closed();
         let port_25 = self.port_25_faults();
@@ -239,15 +241,15 @@ impl Activity {
                 let reach = query::reach(view, domain).ok().flatten();
                 delivered.max(reach.filter(|it| it.down.is_none()).map(|it| it.since))
             });
-            let of = |(domain, (messages, last)): (&Domain, &(u64, Timestamp))| wire::Returned {
+            let of = |(domain, (messages, last)): (&Domain, &(u64, Timestamp))| wire::Bounced {
                 domain: domain.to_string(),
                 messages: *messages,
                 last_ms: last.0,
             };
-            status.returned = self.returned.lock().iter().map(of).collect();
-            let returned = &mut status.returned;
-            returned.sort_by_key(|one| Reverse(one.last_ms));
-            returned.truncate(EXPIRED_REPORTED_MAX);
+            status.bounced = self.bounced_by_domain.lock().iter().map(of).collect();
+            let bounced_by_domain = &mut status.bounced;
+            bounced_by_domain.sort_by_key(|one| Reverse(one.last_ms));
+            bounced_by_domain.truncate(EXPIRED_REPORTED_MAX);
             let of = |(domain, why): (&Domain, &String)| wire::ClientUnknown {
                 domain: domain.to_string(),
                 why: why.clone(),
@@ -303,9 +305,9 @@ mod tests {
         for number in 0..=2 * EXPIRED_DOMAINS_MAX {
             activity.count_bounced(&host(number), 1, Bounced::Expired);
         }
-        let returned = activity.returned.lock();
-        assert_eq!(returned.len(), EXPIRED_DOMAINS_MAX);
-        assert!(returned.contains_key(&host(2 * EXPIRED_DOMAINS_MAX)));
+        let bounced_by_domain = activity.bounced_by_domain.lock();
+        assert_eq!(bounced_by_domain.len(), EXPIRED_DOMAINS_MAX);
+        assert!(bounced_by_domain.contains_key(&host(2 * EXPIRED_DOMAINS_MAX)));
     }
 
     #[test]
@@ -318,6 +320,6 @@ mod tests {
             activity.bounced(),
             [("expired", 2), ("refused", 0), ("by_hand", 3)]
         );
-        assert_eq!(activity.returned.lock()[&domain].0, 2);
+        assert_eq!(activity.bounced_by_domain.lock()[&domain].0, 2);
     }
 }

@@ -116,7 +116,7 @@ fn of_domain(
     // The oldest come first. If one is within its lifetime, those behind it are too. An older one may have been given
     // more time, and is skipped.
     let expiry = |row: &QueueEntry| {
-        let envelope = policy.hold.map(|_| query::envelope(view, row.message));
+        let envelope = policy.lifetime.map(|_| query::envelope(view, row.message));
         let received_at = envelope.transpose()?.flatten().map(|it| it.received_at);
         Ok(match received_at {
             Some(at) if policy.lifetime_ends_at(at).is_some_and(|end| end <= now) => {
@@ -324,7 +324,7 @@ mod tests {
     async fn one_message_dated_by_a_wrong_clock_keeps_none_behind_it_from_expiring() {
         for ahead in [0, 30 * DAY] {
             let mut world = World::new(PolicyChange {
-                hold_ms: Some(DAY),
+                lifetime_ms: Some(DAY),
                 ..PolicyChange::default()
             });
             world.accept(ahead);

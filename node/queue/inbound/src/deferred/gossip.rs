@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::PeerRequest;
-use holdfast_cluster_proto::{self as wire, KnocksReply, KnocksRequest};
+use holdfast_cluster_proto::{self as wire, DeferredAttemptsReply, DeferredAttemptsRequest};
 use holdfast_context::Cluster;
 use holdfast_mail::Domain;
 
@@ -30,8 +30,9 @@ pub(crate) struct DeferredTry {
 pub(crate) struct ShareDeferred;
 
 impl PeerRequest for ShareDeferred {
-    type Message = KnocksRequest;
-    type Reply = KnocksReply;
+    type Message = DeferredAttemptsRequest;
+    type Reply = DeferredAttemptsReply;
+    // 0.6.0 calls this name.
     const METHOD: &'static str = "Knocks";
     /// A slower node is told the next time.
     const TIME_MAX: Duration = Duration::from_secs(5);
@@ -46,18 +47,18 @@ pub(crate) fn listen(cluster: &Cluster, hear: impl Fn(DeferredTry) + Send + Sync
     cluster.answer::<ShareDeferred, _>(move |_, _, shared| {
         let hear = hear.clone();
         async move {
-            let shared = shared.knocks.into_iter().take(SHARED_MAX);
+            let shared = shared.attempts.into_iter().take(SHARED_MAX);
             shared.filter_map(from_wire).for_each(|shared| hear(shared));
-            Ok(KnocksReply {})
+            Ok(DeferredAttemptsReply {})
         }
     });
 }
 
 /// Tells every other member that can be reached.
 pub(crate) async fn share(cluster: &Cluster, unreported: &[DeferredTry]) {
-    let shared = KnocksRequest {
+    let shared = DeferredAttemptsRequest {
         envelope: None,
-        knocks: unreported.iter().take(SHARED_MAX).map(to_wire).collect(),
+        attempts: unreported.iter().take(SHARED_MAX).map(to_wire).collect(),
     };
     let members = cluster.members().into_iter();
     let others = members.filter(|member| member.id != cluster.me().id);
@@ -72,8 +73,8 @@ pub(crate) async fn share(cluster: &Cluster, unreported: &[DeferredTry]) {
     futures::future::join_all(requests).await;
 }
 
-fn to_wire(shared: &DeferredTry) -> wire::Knock {
-    wire::Knock {
+fn to_wire(shared: &DeferredTry) -> wire::DeferredAttempt {
+    wire::DeferredAttempt {
         network: shared.sender.0.to_vec().into(),
         domain: shared.domain.to_string(),
         tries: shared.tries,
@@ -81,7 +82,7 @@ fn to_wire(shared: &DeferredTry) -> wire::Knock {
     }
 }
 
-fn from_wire(shared: wire::Knock) -> Option<DeferredTry> {
+fn from_wire(shared: wire::DeferredAttempt) -> Option<DeferredTry> {
     Some(DeferredTry {
         sender: Sender(shared.network[..].try_into().ok()?),
         domain: Domain::from_stored(&shared.domain).ok()?,

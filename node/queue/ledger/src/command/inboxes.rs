@@ -53,13 +53,13 @@ macro_rules! with_inbox_commands { ($($earlier:tt)*) => { with_sign_on_commands!
     apply: |tx| inbox::keys::end_all(tx, domain);
 
     /// Turn the domain's inboxes on or off. Turning them off revokes all inbox keys.
-    SetReading = "set_reading" {
+    SwitchInboxes = "set_reading" {
         domain: Domain,
         on: bool,
     }
     body: None; repeat: Repeat::Never;
     audit of domain: format!("reading turned {}", if *on { "on" } else { "off" });
-    apply: |tx| inbox::apply::set_reading(tx, domain, *on);
+    apply: |tx| inbox::apply::switch_inboxes(tx, domain, *on);
 
     /// Add a sign-in key to each of these inboxes. A late duplicate proposal would restore a revoked key.
     AddInboxKeys = "add_inbox_keys" {

@@ -214,14 +214,14 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     apply: |tx| recheck::recheck(tx, *message, *proof);
 
     /// Most disks are nearly full. Evict the content of finished mail, until `content_bytes` are left.
-    GiveWay = "give_way" {
+    EvictContent = "give_way" {
         content_bytes: u64,
     }
     body: None; repeat: Repeat::Safe;
     apply: |tx| finished::apply::evict(tx, &Rank::EVICTABLE, *content_bytes);
 
-    /// Like GiveWay, if only a minority of the disks is nearly full. Undelivered mail whose sender was not notified
-    /// keeps its content.
+    /// Like EvictContent, if only a minority of the disks is nearly full. Undelivered mail whose sender was not
+    /// notified keeps its content.
     EvictCopies = "evict_copies" {
         content_bytes: u64,
     }

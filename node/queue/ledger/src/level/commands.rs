@@ -77,7 +77,7 @@ fields! {
         Self::RemoveColleague: PREVIOUS(domain, by, name);
         Self::SetSource: PREVIOUS(domain, source);
         Self::RecordFetch: PREVIOUS(domain, version, error, is_partial);
-        Self::SetReading: PREVIOUS(domain, on);
+        Self::SwitchInboxes: PREVIOUS(domain, on);
         Self::AddInboxKeys: PREVIOUS(domain, account, names, hashes, expires_at);
         Self::UseInboxKey: PREVIOUS(domain, name, hash, browser);
         Self::RevokeInboxKeys: PREVIOUS(domain, name, hashes);
@@ -87,7 +87,7 @@ fields! {
         Self::UseSigningKey: PREVIOUS(domain, selector);
         Self::StopSigning: PREVIOUS(domain);
         Self::Recheck: PREVIOUS(message, proof);
-        Self::GiveWay: PREVIOUS(content_bytes);
+        Self::EvictContent: PREVIOUS(content_bytes);
         Self::MarkDamaged: PREVIOUS(messages);
         Self::MarkRepaired: PREVIOUS(messages);
         Self::EndGrace: PREVIOUS(domain);

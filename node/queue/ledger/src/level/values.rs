@@ -56,7 +56,7 @@ fields! {
     holdfast_proto::ledger::Primary { Self: PREVIOUS(host, port); }
     Route { Self: PREVIOUS(by_mx, lmtp, tls, login, private, key, direct, client_info, certificate); }
     PolicyChange {
-        Self: PREVIOUS(hold_ms, delay_ms, probation_ms, quota_bytes, quota_messages, full_for_good, listed_only,
+        Self: PREVIOUS(lifetime_ms, delay_ms, probation_ms, quota_bytes, quota_messages, full_for_good, listed_only,
             signed_in_only, delimiter, verify, yes_ms, no_ms, probe_ms, defer, ping, atrn, at_host,
             sender_check = of_enum::<SenderCheck>(*sender_check), pass, filter = of_enum::<Filter>(*filter),
             connections, keep_finished_ms, keep_delivered_ms, first_mx, notify_after_ms, server_change_ms,
@@ -86,8 +86,8 @@ fields! {
     AccessToken { Self: PREVIOUS(id, secret_hash, scopes, label, expires_at, cram_key); }
     Scopes { Self: PREVIOUS(read, deliver, mail, settings, send, fetch, links); }
     PlanChange {
-        Self: PREVIOUS(currency, price, quota_bytes, quota_messages, step_bytes, step_price, mx_hosts, hold_ms,
-            full_for_good, probe_ms, ping, keep_finished_ms, reading, send_recipients, delay_ms, keep_delivered_ms,
+        Self: PREVIOUS(currency, price, quota_bytes, quota_messages, step_bytes, step_price, mx_hosts, lifetime_ms,
+            full_for_good, probe_ms, ping, keep_finished_ms, inboxes, send_recipients, delay_ms, keep_delivered_ms,
             keep_readable, notify_after_ms, server_change_ms, connections, atrn,
             sender_check = of_enum::<SenderCheck>(*sender_check), filter = of_enum::<Filter>(*filter));
     }

@@ -237,7 +237,7 @@ fn waits_for_primary(kv: &dyn Kv, books: &Books<'_>) -> Result<bool, KvError> {
 
 /// Whether the message stays listed after its delivery, because a customer might look for it.
 fn stays_listed(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool, KvError> {
-    let limit = match books.policy.reading {
+    let limit = match books.policy.inboxes {
         _ if books.now.since(envelope.received_at) >= SEEN_AFTER => DELIVERED_LISTED_MAX,
         Reading::On => QUICK_LISTED_MAX,
         Reading::Off | Reading::Forbidden => return Ok(false),

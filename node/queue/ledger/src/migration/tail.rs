@@ -213,7 +213,7 @@ fn is_skipped(command: &Command) -> bool {
         Command::Audited { command, .. } => is_skipped(command),
         Command::Review { .. }
         | Command::Sweep
-        | Command::GiveWay { .. }
+        | Command::EvictContent { .. }
         | Command::EvictCopies { .. }
         | Command::ExpireHeldMail { .. }
         | Command::RaiseLevel { .. } => true,

@@ -10,7 +10,7 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::SetPolicy {
             domain: domain(),
             change: PolicyChange {
-                hold_ms: Some(0),
+                lifetime_ms: Some(0),
                 delay_ms: Some(1),
                 probation_ms: Some(u64::MAX),
                 quota_bytes: Some(2),

@@ -25,7 +25,7 @@ fn company() -> World {
 
 fn reading(on: bool) -> Command {
     let domain = domain(HOME);
-    Command::SetReading { domain, on }
+    Command::SwitchInboxes { domain, on }
 }
 
 fn entry(number: usize) -> Entry {

@@ -167,7 +167,7 @@ impl World<Books> {
                     .accepted
                     .extend(recipients.map(|to| (envelope.id, to)));
                 for domain in envelope.domains() {
-                    let hold = query::policy(&self.kv, &domain).unwrap().hold;
+                    let hold = query::policy(&self.kv, &domain).unwrap().lifetime;
                     let safe = hold.map_or(GRACE_TIME, |hold| hold.min(GRACE_TIME));
                     let until = Timestamp(self.now).plus(safe);
                     self.model.safe_until.insert((envelope.id, domain), until);
@@ -342,7 +342,7 @@ impl World<Books> {
                 commands::dispose(domain, how, &[mail.message], false, &[state])
             }
             14 => self.setting(domain),
-            15 if self.below(4) == 0 => Command::GiveWay {
+            15 if self.below(4) == 0 => Command::EvictContent {
                 content_bytes: self.below(2_000),
             },
             15 => Command::Sweep,
@@ -417,9 +417,9 @@ impl World<Books> {
     }
 
     fn setting(&mut self, domain: Domain) -> Command {
-        let hold_ms = Some(self.pick(&[60_000, 48 * HOUR, 0]));
+        let lifetime_ms = Some(self.pick(&[60_000, 48 * HOUR, 0]));
         match self.below(4) {
-            0 => commands::set_plan("plan", hold_ms, false),
+            0 => commands::set_plan("plan", lifetime_ms, false),
             1 => Command::Subscribe {
                 domain,
                 plan: Some(self.pick(&["plan", ""]).into()),
@@ -429,7 +429,7 @@ impl World<Books> {
             _ => Command::SetPolicy {
                 domain,
                 change: PolicyChange {
-                    hold_ms,
+                    lifetime_ms,
                     probation_ms: Some(self.pick(&[0, 0, HOUR])),
                     keep_delivered_ms: Some(self.pick(&[0, 24 * HOUR])),
                     ..PolicyChange::default()

@@ -84,7 +84,7 @@ impl World<Bounces> {
         self.now += 400 * 24 * HOUR;
         for domain in DOMAINS.map(domain) {
             let change = PolicyChange {
-                hold_ms: Some(1),
+                lifetime_ms: Some(1),
                 ..PolicyChange::default()
             };
             self.enter(Command::SetPolicy {
@@ -126,7 +126,7 @@ impl World<Bounces> {
 
     fn set_policy(&mut self) {
         let change = PolicyChange {
-            hold_ms: Some(self.pick(&[0, HOUR, 10 * HOUR])),
+            lifetime_ms: Some(self.pick(&[0, HOUR, 10 * HOUR])),
             delay_ms: Some(self.pick(&[0, HOUR / 2])),
             probation_ms: Some(self.pick(&[0, 1000, 600_000, u64::MAX])),
             quota_bytes: Some(self.below(3) * 200_000),

@@ -27,12 +27,12 @@ pub(crate) fn set_domain(domain: Domain, must_be_new: bool) -> Command {
     }
 }
 
-pub(crate) fn set_plan(name: &str, hold_ms: Option<u64>, must_be_new: bool) -> Command {
+pub(crate) fn set_plan(name: &str, lifetime_ms: Option<u64>, must_be_new: bool) -> Command {
     Command::SetPlan {
         name: name.to_owned(),
         change: PlanChange {
             currency: Some("EUR".to_owned()),
-            hold_ms,
+            lifetime_ms,
             ..PlanChange::default()
         },
         must_be_new,

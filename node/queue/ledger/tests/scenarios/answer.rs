@@ -108,7 +108,7 @@ impl Stage {
                     "{} bytes, {} messages, held for {:?}, {}",
                     number(policy.quota_bytes),
                     number(policy.quota_messages),
-                    policy.hold,
+                    policy.lifetime,
                     if policy.full_for_good { "552" } else { "452" }
                 )]
             }
@@ -381,7 +381,7 @@ pub(crate) fn usage_line(usage: &Usage) -> String {
     let amounts = [
         (usage.accepted, "in"),
         (usage.delivered, "delivered"),
-        (usage.returned, "returned"),
+        (usage.bounced, "returned"),
         (usage.discarded, "discarded"),
         (usage.sent, "sent"),
     ];

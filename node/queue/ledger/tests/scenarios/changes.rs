@@ -10,8 +10,8 @@ pub(crate) fn change(options: &[&str]) -> PolicyChange {
     let mut change = PolicyChange::default();
     for option in options.chunks(2) {
         match *option {
-            ["hold", "ever"] => change.hold_ms = Some(0),
-            ["hold", time] => change.hold_ms = Some(millis(time)),
+            ["hold", "ever"] => change.lifetime_ms = Some(0),
+            ["hold", time] => change.lifetime_ms = Some(millis(time)),
             ["keep-finished", time] => change.keep_finished_ms = Some(millis(time)),
             ["sends", number] => change.send_recipients = Some(number.parse().expect(number)),
             ["keep-delivered", time] => change.keep_delivered_ms = Some(millis(time)),
@@ -84,11 +84,11 @@ pub(crate) fn plan_change(mut options: &[&str]) -> PlanChange {
                 rest
             }
             ["hold", time, rest @ ..] => {
-                change.hold_ms = Some(millis(time));
+                change.lifetime_ms = Some(millis(time));
                 rest
             }
             ["reading", may, rest @ ..] => {
-                change.reading = Some(*may == "yes");
+                change.inboxes = Some(*may == "yes");
                 rest
             }
             ["sends", number, rest @ ..] => {

@@ -141,8 +141,8 @@ impl Stage {
             ["inboxes", name] => {
                 let name = domain(name);
                 let mut lines = vec![format!(
-                    "reading: {:?}",
-                    query::policy(kv, &name).unwrap().reading
+                    "inboxes: {:?}",
+                    query::policy(kv, &name).unwrap().inboxes
                 )];
                 for inbox in query::inboxes(kv, &name).unwrap() {
                     let keys = inbox.keys.iter().map(|key| {

@@ -73,7 +73,7 @@ fn sentences(
             feed.server
         ));
     }
-    if old.reading == Reading::On && new.reading != Reading::On {
+    if old.inboxes == Reading::On && new.inboxes != Reading::On {
         says.push(inboxes_end(1, links(view, domain, now)?));
     }
     Ok(says)
@@ -137,7 +137,7 @@ pub async fn of_plan_without_reading(
         for record in query::all_domains(view) {
             let name = record?.name;
             if query::subscription(view, &name)?.is_some_and(|(of, _)| of == plan)
-                && query::policy(view, &name)?.reading == Reading::On
+                && query::policy(view, &name)?.inboxes == Reading::On
             {
                 domains += 1;
                 all_links += links(view, &name, now)?;

@@ -89,7 +89,7 @@ pub fn send<'a>(
         }
         let mut tested = send_one(cluster, record, &to, Writer::External).await?;
         let id = tested.message;
-        let may_write = query::policy(&cluster.view(), &record.name)?.reading != Reading::Forbidden;
+        let may_write = query::policy(&cluster.view(), &record.name)?.inboxes != Reading::Forbidden;
         if tested.outcome == Outcome::Accepted && may_write {
             let own = send_one(cluster, record, &to, Writer::Internal).await?;
             if matches!(own.outcome, Outcome::Refused | Outcome::Queued) {

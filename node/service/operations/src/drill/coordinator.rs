@@ -128,7 +128,7 @@ impl Coordinator {
             Command::SetPolicy {
                 domain: domain.clone(),
                 change: PolicyChange {
-                    hold_ms: Some(LIFETIME_MS),
+                    lifetime_ms: Some(LIFETIME_MS),
                     listed_only: Some(true),
                     ..PolicyChange::default()
                 },

@@ -134,7 +134,7 @@ mod tests {
     }
 
     fn import(ledger: &mut TestState, name: &str, entries: Vec<Entry>) {
-        ledger.enter(Command::SetReading {
+        ledger.enter(Command::SwitchInboxes {
             domain: domain(name),
             on: true,
         });

@@ -105,7 +105,7 @@ pub async fn change(
 ) -> Result<(), Error> {
     let ended = match &command {
         Command::RevokeInboxKeys { name, .. } => vec![name.clone()],
-        Command::SetReading { on: false, .. } | Command::EndInboxKeys { .. } => {
+        Command::SwitchInboxes { on: false, .. } | Command::EndInboxKeys { .. } => {
             let domain = domain.clone();
             let names = cluster.read_long(move |view| with_links(view, &domain));
             names.await?

@@ -516,7 +516,7 @@ fn mail_in_its_grace_expires_when_the_grace_ends() {
     assert!(!backlog::needs_grace(&world.kv, &name, world.now).unwrap());
     world.now.0 += 48 * HOUR_MS;
     world.set(PolicyChange {
-        hold_ms: Some(2 * HOUR_MS),
+        lifetime_ms: Some(2 * HOUR_MS),
         ..PolicyChange::default()
     });
     assert!(backlog::needs_grace(&world.kv, &name, world.now).unwrap());

@@ -45,7 +45,7 @@ impl Company {
                 domains: vec![domain(NAME)],
             },
         });
-        state.enter(Command::SetReading {
+        state.enter(Command::SwitchInboxes {
             domain: domain(NAME),
             on: true,
         });

@@ -138,7 +138,7 @@ impl Company {
         state.add("a.example");
         let mut company = Self { state, epoch: 0 };
         company.add_account("boss");
-        company.must(Command::SetReading {
+        company.must(Command::SwitchInboxes {
             domain: own(),
             on: true,
         });

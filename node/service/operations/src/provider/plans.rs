@@ -173,7 +173,7 @@ mod tests {
 
     fn basic() -> Plan {
         Plan {
-            reading: true,
+            inboxes: true,
             further: holdfast_ledger::PolicyChange::default(),
             grace: None,
             keep_finished_ms: 0,
@@ -187,7 +187,7 @@ mod tests {
             step_bytes: 1,
             step_price: 100,
             mx_hosts: 0,
-            hold_ms: 0,
+            lifetime_ms: 0,
             full_for_good: false,
             probe_ms: 0,
             ping: false,

@@ -99,7 +99,7 @@ impl News {
             }
             let is_down = |it: &&mut Event| it.kind() == EventKind::ServerDown && it.until_ms == 0;
             if let Some(down) = new.events.iter_mut().find(is_down)
-                && query::policy(view, domain)?.reading != Reading::Forbidden
+                && query::policy(view, domain)?.inboxes != Reading::Forbidden
             {
                 GIVE_INBOXES.clone_into(&mut down.fix);
             }

@@ -21,9 +21,9 @@ pub(super) struct Domain {
     pub(super) is_queued_long: bool,
     pub(super) messages: u64,
     /// Messages that expired and bounced since the nodes started.
-    pub(super) returned: u64,
+    pub(super) bounced: u64,
     /// The last of these bounces is too old for the first pass to report.
-    pub(super) was_returned_long_ago: bool,
+    pub(super) has_bounced_long_ago: bool,
     /// No listed message has expired that a person should know of.
     pub(super) is_expiry_routine: bool,
     /// Finished messages that are listed as not delivered.
@@ -88,8 +88,8 @@ impl Domain {
 
     pub(super) fn healthy_baseline(&self) -> Self {
         Self {
-            returned: if self.was_returned_long_ago {
-                self.returned
+            bounced: if self.has_bounced_long_ago {
+                self.bounced
             } else {
                 0
             },
@@ -110,7 +110,7 @@ impl Domain {
 
     /// Carries over from `known` the facts that come from the nodes' reports and are not in the ledger.
     pub(super) fn keep_reports(&mut self, known: &Self) {
-        self.returned = self.returned.max(known.returned);
+        self.bounced = self.bounced.max(known.bounced);
         if self.client_unknown.is_none() {
             self.client_unknown.clone_from(&known.client_unknown);
         }
@@ -146,26 +146,26 @@ impl Events {
     }
 
     fn of_queue(&mut self, name: &str, was: &Domain, is: &Domain) {
-        let returned = if is.is_expiry_routine {
+        let bounced = if is.is_expiry_routine {
             0
         } else {
-            is.returned.saturating_sub(was.returned)
+            is.bounced.saturating_sub(was.bounced)
         };
         let undelivered = is.undelivered_by_lists.max(is.undelivered_by_effects);
         match (was.queued, is.queued) {
             (None, Some(since)) => {
                 let text = format!("mail of {name} is queued: {} so far", messages(is.messages));
-                let event = self.add(kinds::MAIL_HELD, false, text);
+                let event = self.add(kinds::MAIL_QUEUED, false, text);
                 event.at_ms = since.0;
                 if is.is_queued_long {
-                    event.alert = kinds::MAIL_HELD_LONG.alert.into();
+                    event.alert = kinds::MAIL_QUEUED_LONG.alert.into();
                 }
             }
             (Some(_), Some(_)) if is.is_queued_long && !was.is_queued_long => {
                 let text = format!("mail of {name} has been queued for three days");
-                self.add(kinds::MAIL_HELD_LONG, false, text);
+                self.add(kinds::MAIL_QUEUED_LONG, false, text);
             }
-            (Some(_), None) if undelivered > returned => {
+            (Some(_), None) if undelivered > bounced => {
                 let text = format!(
                     "no mail of {name} waits any more, but {} finished undelivered: `holdfast mail list --domain \
                      {name} --finished`",
@@ -174,18 +174,18 @@ impl Events {
                 self.add(kinds::MAIL_UNDELIVERED, false, text);
             }
             // If mail has bounced, the event below reports that instead.
-            (Some(_), None) if returned == 0 => {
+            (Some(_), None) if bounced == 0 => {
                 let text = format!("no mail of {name} waits for delivery any more");
-                self.end(kinds::MAIL_HELD, text);
+                self.end(kinds::MAIL_QUEUED, text);
             }
             _ => {}
         }
-        if returned > 0 {
+        if bounced > 0 {
             let text = format!(
                 "{} of {name} bounced: the queue lifetime expired",
-                messages(returned)
+                messages(bounced)
             );
-            self.add(kinds::MAIL_GIVEN_BACK, false, text);
+            self.add(kinds::MAIL_BOUNCED, false, text);
         }
     }
 }
@@ -240,7 +240,7 @@ mod tests {
                 add_with_hosts(&mut state, &name);
                 state.accept(&format!("pc.{name}"));
                 let change = PolicyChange {
-                    hold_ms: Some(3_600_000),
+                    lifetime_ms: Some(3_600_000),
                     ..PolicyChange::default()
                 };
                 let domain = ledger::domain(&name);

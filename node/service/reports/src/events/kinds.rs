@@ -102,9 +102,9 @@ kinds! {
     /// A person has paused delivery.
     DELIVERY_PAUSED = "delivery_paused", "delivery_paused_no_more", "";
     /// Mail has been queued for 15 seconds or more.
-    MAIL_HELD = "mail_held", "mail_drained", "";
+    MAIL_QUEUED = "mail_held", "mail_drained", "";
     /// Mail has been queued for three days.
-    MAIL_HELD_LONG = "mail_held_long", "mail_drained", "HoldfastMailHeldLong";
+    MAIL_QUEUED_LONG = "mail_held_long", "mail_drained", "HoldfastMailHeldLong";
     /// Mail waits for the server of a subdomain.
     MAIL_OF_HOST_HELD = "mail_of_host_held", "mail_of_host_held_no_more", "";
     /// The primary refuses mail, and the cluster keeps that mail.
@@ -114,7 +114,7 @@ kinds! {
     /// Queued mail expires soon.
     MAIL_EXPIRES = "mail_expires", "", "HoldfastMailGivenBackSoon";
     /// More mail has bounced, because its queue lifetime was over.
-    MAIL_GIVEN_BACK = "mail_given_back", "", "HoldfastMailGivenBack";
+    MAIL_BOUNCED = "mail_given_back", "", "HoldfastMailGivenBack";
     /// The domain has mail that has expired and bounced.
     MAIL_EXPIRED = "mail_expired", "mail_expired_no_more", "";
     /// Mail has expired, and its sender got no bounce.

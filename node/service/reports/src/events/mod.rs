@@ -172,10 +172,10 @@ async fn read_state(
             .await?,
         missed: missed.map(|(of, count)| (of.to_string(), count)).collect(),
     };
-    for returned in &status.returned {
-        if let Some(domain) = state.domains.get_mut(&returned.domain) {
-            domain.returned = returned.messages;
-            domain.was_returned_long_ago = at.since(Timestamp(returned.last_ms)) >= BOUNCE_AGE_MAX;
+    for bounced in &status.bounced {
+        if let Some(domain) = state.domains.get_mut(&bounced.domain) {
+            domain.bounced = bounced.messages;
+            domain.has_bounced_long_ago = at.since(Timestamp(bounced.last_ms)) >= BOUNCE_AGE_MAX;
         }
     }
     for unknown in &status.clients_unknown {

@@ -185,7 +185,7 @@ impl Events {
                      now: `holdfast domain set {name} --expire-now`",
                     span(*lifetime),
                     messages(mail.messages),
-                    grace.hold.map_or_else(|| "quota".to_owned(), span)
+                    grace.lifetime.map_or_else(|| "quota".to_owned(), span)
                 );
                 (kinds::LIFETIME_SHORTENED, text)
             }

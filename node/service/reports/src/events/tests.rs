@@ -194,7 +194,7 @@ fn mail_that_bounces_is_reported_before_and_after_and_never_as_delivered() {
         "{events:?}"
     );
     let mut over = state();
-    example(&mut over).returned = 2;
+    example(&mut over).bounced = 2;
     let events = differences(&soon, &over);
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(
@@ -298,7 +298,7 @@ fn each_mistaken_change_is_reported_with_how_to_undo_and_to_confirm_it() {
         let shorter = Kind::Shortened {
             grace: Grace {
                 since: Timestamp(at),
-                hold: Some(Duration::from_secs(30 * 86_400)),
+                lifetime: Some(Duration::from_secs(30 * 86_400)),
             },
             lifetime: Duration::from_secs(60),
             mail: query::Shortened {
@@ -378,7 +378,7 @@ fn mail_on_hold_is_not_forgotten() {
 fn mail_that_bounced_is_reported_once() {
     let mut first = state();
     let domain = example(&mut first);
-    (domain.returned, domain.client_unknown) = (5, Some("it does not offer XCLIENT".into()));
+    (domain.bounced, domain.client_unknown) = (5, Some("it does not offer XCLIENT".into()));
     let mut silent = state().with_node("n2", &[&SILENT]);
     silent.keep_reports_of_silent_nodes(&first);
     assert_eq!(kinds(&first, &silent), ["node_unreachable"]);
@@ -386,15 +386,15 @@ fn mail_that_bounced_is_reported_once() {
     // The node was restarted, and counts from zero.
     let mut restarted = state();
     restarted.keep_reports_of_silent_nodes(&silent);
-    assert_eq!(restarted.domains["example.org"].returned, 0);
+    assert_eq!(restarted.domains["example.org"].bounced, 0);
 
     // A bounce long after the earlier ones is counted alone.
     let domain = example(&mut first);
-    domain.was_returned_long_ago = true;
+    domain.has_bounced_long_ago = true;
     let all_well = first.healthy_baseline();
     assert_eq!(kinds(&all_well, &first), ["client_unknown"]);
     let mut later = first.clone();
-    example(&mut later).returned = 6;
+    example(&mut later).bounced = 6;
     let events = differences(&first, &later);
     assert!(events[0].text.starts_with("1 message of"), "{events:?}");
 }

@@ -127,13 +127,13 @@ pub fn with_health<'a>(
             impaired: matches!(health.verdict, Verdict::Impaired),
             rotation: rotation.as_ref().map(certificates::progress),
             nodes,
-            held_messages: total.messages,
-            held_bytes: total.bytes,
+            stored_messages: total.messages,
+            stored_bytes: total.bytes,
             domains,
             domains_more: oldest.more,
             // A message for two domains counts once.
             waiting_messages: oldest.waiting.min(total.messages),
-            returned: returned(&reports),
+            bounced: bounced(&reports),
             clients_unknown: clients_unknown(&reports),
             drills: crate::drill::last_of_each(cluster)?,
             placement_safe: tolerance.placement_safe,
@@ -212,9 +212,9 @@ fn of_domain(
 }
 
 /// Mail that expired and bounced. The domains with the latest expiry come first.
-fn returned(reports: &[NodeReport]) -> Vec<report::Returned> {
-    let mut by_domain: BTreeMap<&str, report::Returned> = BTreeMap::new();
-    for one in answers(reports).flat_map(|status| &status.returned) {
+fn bounced(reports: &[NodeReport]) -> Vec<report::Bounced> {
+    let mut by_domain: BTreeMap<&str, report::Bounced> = BTreeMap::new();
+    for one in answers(reports).flat_map(|status| &status.bounced) {
         let sum = by_domain.entry(&one.domain).or_default();
         sum.domain.clone_from(&one.domain);
         sum.messages += one.messages;

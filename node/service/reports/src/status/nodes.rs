@@ -77,7 +77,7 @@ pub(crate) fn statuses(
                 let tally = status.tally.unwrap_or_default();
                 node.accepted = tally.accepted;
                 node.delivered = tally.delivered;
-                node.held = tally.held;
+                node.stored = tally.stored;
                 node.packet_loss = packet_loss(status, reports);
                 node.disk_low = status.disk_low;
                 node.closed = status.closed;

@@ -51,7 +51,7 @@ pub(super) async fn operate(cluster: Cluster, history: Shared) {
                 3 => end_a_row(&cluster, &history, Disposal::Discard, State::Queued).await,
                 4 => {
                     with(&history, |books| books.has_evicted = true);
-                    propose(&cluster, Command::GiveWay { content_bytes: 0 }).await;
+                    propose(&cluster, Command::EvictContent { content_bytes: 0 }).await;
                 }
                 _ => {}
             }
@@ -88,7 +88,7 @@ async fn set_up(cluster: &Cluster) -> bool {
 
 async fn set_lifetime(cluster: &Cluster, lifetime: Duration) -> bool {
     let change = PolicyChange {
-        hold_ms: lifetime.as_millis().try_into().ok(),
+        lifetime_ms: lifetime.as_millis().try_into().ok(),
         ..PolicyChange::default()
     };
     let domain = domain();

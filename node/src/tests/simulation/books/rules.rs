@@ -96,11 +96,16 @@ impl Books {
                     .notices
                     .get(&who.0)
                     .is_some_and(|it| it.contains(&who.1));
-                let is_owed = query::pending_dsn(view, mail.message, Kind::Failed)
+                let is_dsn_pending = query::pending_dsn(view, mail.message, Kind::Failed)
                     .unwrap()
                     .is_some()
                     || !query::reports(view, None, 1).unwrap().is_empty();
-                if message.proof == Proof::Forged || !if is_notified { has_notice } else { is_owed }
+                if message.proof == Proof::Forged
+                    || !if is_notified {
+                        has_notice
+                    } else {
+                        is_dsn_pending
+                    }
                 {
                     return false;
                 }

@@ -391,7 +391,7 @@ fn any_setting(choices: &mut Choices<'_>) -> PolicyChange {
 fn policy(choices: &mut Choices<'_>) -> PolicyChange {
     let mut some = |values: [u64; 3]| values.get(choices.below(4) as usize).copied();
     PolicyChange {
-        hold_ms: some([0, HOUR_MS, u64::MAX]),
+        lifetime_ms: some([0, HOUR_MS, u64::MAX]),
         delay_ms: some([0, HOUR_MS / 4, u64::MAX]),
         probation_ms: some([0, HOUR_MS, u64::MAX]),
         quota_bytes: some([0, 300, u64::MAX]),
@@ -437,9 +437,9 @@ fn plan_change(choices: &mut Choices<'_>) -> PlanChange {
         quota_messages: some([0, 2, u64::MAX]),
         step_bytes: some([0, 100, holdfast_ledger::QUOTA_BYTES_MAX]),
         step_price: some([0, 100, holdfast_ledger::PRICE_MAX]),
-        reading: some([0, 1, 1]).map(|flag| flag == 1),
+        inboxes: some([0, 1, 1]).map(|flag| flag == 1),
         mx_hosts: some([0, 1, 3]).map(|hosts| hosts as u32),
-        hold_ms: some([0, HOUR_MS, u64::MAX]),
+        lifetime_ms: some([0, HOUR_MS, u64::MAX]),
         full_for_good: some([0, 1, 1]).map(|flag| flag == 1),
         probe_ms: some([0, HOUR_MS, u64::MAX]),
         ping: some([0, 1, 1]).map(|flag| flag == 1),

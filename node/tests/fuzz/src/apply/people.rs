@@ -24,7 +24,7 @@ pub(super) fn command(choices: &mut Choices<'_>, log: &Log) -> Command {
                 domains: vec![domain],
             },
         },
-        1 => Command::SetReading { domain, on: true },
+        1 => Command::SwitchInboxes { domain, on: true },
         2 | 3 => Command::StagePeople {
             domain,
             import,

@@ -63,7 +63,7 @@ fn terms(choices: &mut Choices<'_>) -> Terms {
         },
         by_mx: choices.flag(),
         policy: PolicyChange {
-            hold_ms: choices.flag().then_some(60_000),
+            lifetime_ms: choices.flag().then_some(60_000),
             ..PolicyChange::default()
         },
         plan: word(choices),

@@ -193,7 +193,7 @@ impl Tour {
             self.play_past_outage(client, plan, &ports).await?;
             // An interrupted start may have sent some of the messages.
             let known = client::answer(FAILED, client.domain_get(by_name(DOMAIN))).await?;
-            messages::send_present(self.plan.proxy, &ports, known.held_messages as usize)
+            messages::send_present(self.plan.proxy, &ports, known.stored_messages as usize)
                 .await
                 .map_err(|error| Failure::new(FAILED, error))?;
             wait_for_outage(client, "is down", is_running).await?;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_admin_proto::{
-    AskersSetRequest, Domain as Shown, DomainSetRequest, RecipientsSetReply, RecipientsSetRequest,
-    Route as ShownRoute, RouteSetRequest, Shortened,
+    Domain as Shown, DomainSetRequest, PickupAclSetRequest, RecipientsSetReply,
+    RecipientsSetRequest, Route as ShownRoute, RouteSetRequest, Shortened,
 };
 use holdfast_mail::Domain;
 use holdfast_operations::domains::explain::BY_MX;
@@ -53,7 +53,7 @@ pub(crate) struct Difference {
     allowed: Allowed,
     domain: Option<DomainSetRequest>,
     route: Option<RouteSetRequest>,
-    pickup_acl: Option<AskersSetRequest>,
+    pickup_acl: Option<PickupAclSetRequest>,
     recipients: Option<RecipientsSetRequest>,
 }
 
@@ -130,8 +130,8 @@ impl Difference {
         let changed = changed_settings(&entry.settings, before);
         let new_lifetime = entry
             .settings
-            .hold_ms
-            .filter(|ms| before.policy.is_none_or(|it| it.hold_ms != Some(*ms)));
+            .lifetime_ms
+            .filter(|ms| before.policy.is_none_or(|it| it.lifetime_ms != Some(*ms)));
         check_unit(failed, new_lifetime, self.allowed.short_lifetime)?;
         let ends_grace = self.allowed.expire_now && before.shortened.is_some();
         let mut request = DomainSetRequest {
@@ -155,7 +155,7 @@ impl Difference {
             let answer =
                 answer.map_err(|failure| failure.about("plan", plan).in_line(entry.line))?;
             self.consequences = answer.consequences;
-            let names_lifetime = entry.settings.hold_ms.is_some();
+            let names_lifetime = entry.settings.lifetime_ms.is_some();
             self.shortened = answer.shortened.map(|shortened| {
                 let undo = undo_options(known, &subscription, names_lifetime, &shortened);
                 (shortened, undo)
@@ -259,7 +259,7 @@ impl Difference {
         let Some(wanted) = &entry.pickup_acl else {
             return;
         };
-        let before = known.and_then(|known| known.askers.as_ref());
+        let before = known.and_then(|known| known.pickup_acl.as_ref());
         let before = before.map_or_else(|| vec!["anybody".to_owned()], pickup_acl::words);
         let sorted = |texts: &[String]| texts.iter().cloned().collect::<BTreeSet<_>>();
         if sorted(wanted) != sorted(&before) {

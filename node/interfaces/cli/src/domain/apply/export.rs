@@ -149,7 +149,7 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
         }
     }
     let may_ask = shown
-        .askers
+        .pickup_acl
         .as_ref()
         .map(pickup_acl::words)
         .unwrap_or_default();
@@ -255,7 +255,7 @@ mod tests {
                 user: "backup".to_owned(),
                 ..Route::default()
             }),
-            askers: Some(PickupAcl {
+            pickup_acl: Some(PickupAcl {
                 anybody: false,
                 networks: vec!["192.0.2.0/24".to_owned()],
             }),

@@ -1,7 +1,7 @@
 //! `holdfast domain verify-cache`: the cached results of recipient verification at the primary.
 
 use clap::Args;
-use holdfast_admin_proto::UnlearnRequest;
+use holdfast_admin_proto::VerifyCacheForgetRequest;
 use serde_json::json;
 
 use crate::client::{self, Client};
@@ -29,7 +29,7 @@ pub(crate) async fn run(
     let domain = asked.name;
     if asked.flush || !asked.forget.is_empty() {
         let failed = format!("no answer about the recipients of {domain} was deleted");
-        let request = UnlearnRequest {
+        let request = VerifyCacheForgetRequest {
             domain: domain.clone(),
             names: asked.forget.clone(),
         };

@@ -119,7 +119,7 @@ impl Screen {
                 text::state(node),
                 known(node.lag.to_string()),
                 known(text::rtt(node.rtt_micros)),
-                known(node.held.to_string()),
+                known(node.stored.to_string()),
                 known(text::disk(node)),
                 known(per_second(rate.map(|rate| rate.accepted))),
                 known(per_second(rate.map(|rate| rate.delivered))),
@@ -143,7 +143,7 @@ impl Screen {
         let mut lines = vec![Line::raw(output::cut(&text::mail(status), width))];
         let more = text::protection(status).chain(text::finished(status));
         lines.extend(more.map(|says| Line::raw(output::cut(&says, width))));
-        if status.held_messages == 0 {
+        if status.stored_messages == 0 {
             return lines.into();
         }
         let table = text::table_lines(&text::domains(status), width);
@@ -197,7 +197,7 @@ mod tests {
             reachable: true,
             current: true,
             rtt_micros: (id - 1) * 40_500,
-            held: 318,
+            stored: 318,
             disk_free_bytes: 71,
             disk_total_bytes: 100,
             accepted: accepted * id,
@@ -230,9 +230,9 @@ mod tests {
                 },
             ],
             health: "Degraded: n3 not answering. No spare node: if one more fails, no mail is accepted. One region has a majority.".into(),
-            held_messages: domains as u64 * 159,
+            stored_messages: domains as u64 * 159,
             waiting_messages: domains as u64 * 159,
-            held_bytes: 41_200_000,
+            stored_bytes: 41_200_000,
             domains: (1..=domains).map(domain).collect(),
             ..StatusReply::default()
         }

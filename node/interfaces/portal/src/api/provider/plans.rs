@@ -71,7 +71,7 @@ impl From<holdfast_ledger::Plan> for Plan {
                 step_bytes: Some(plan.step_bytes),
                 step_price: Some(plan.step_price),
                 mx_hosts: Some(plan.mx_hosts),
-                reading: Some(plan.reading),
+                reading: Some(plan.inboxes),
             },
             name: plan.name,
             domains: plan.domains,
@@ -124,7 +124,7 @@ pub(super) async fn set(
         step_bytes: terms.step_bytes,
         step_price: terms.step_price,
         mx_hosts: terms.mx_hosts,
-        reading: terms.reading,
+        inboxes: terms.reading,
         ..PlanChange::default()
     };
     let wanted = PlanRequest {

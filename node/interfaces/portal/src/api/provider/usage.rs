@@ -122,7 +122,7 @@ impl From<holdfast_ledger::Usage> for Usage {
             accepted_messages: usage.accepted.messages,
             accepted_bytes: usage.accepted.bytes,
             delivered_messages: usage.delivered.messages,
-            bounced_messages: usage.returned.messages,
+            bounced_messages: usage.bounced.messages,
             discarded_messages: usage.discarded.messages,
             sent_messages: usage.sent.messages,
             sent_bytes: usage.sent.bytes,

@@ -111,7 +111,7 @@ impl Action<'_> {
                     .await?;
                 return Ok(redirect(&domain, "?done=automatic"));
             }
-            "on" | "off" => Command::SetReading {
+            "on" | "off" => Command::SwitchInboxes {
                 domain,
                 on: verb == "on",
             },

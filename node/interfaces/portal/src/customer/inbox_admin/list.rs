@@ -155,7 +155,7 @@ impl Page {
         let addresses = portal.cluster.service().private_addresses;
         let page = portal.cluster.read_long(move |view| {
             let policy = query::policy(view, &domain)?;
-            page.reading = policy.reading;
+            page.reading = policy.inboxes;
             page.is_suspended = policy.suspended.is_some();
             page.keeps_readable = policy.keep_readable;
             if page.shows_people() {

@@ -158,7 +158,7 @@ fn lifetime_max(view: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
     let Some((name, _)) = query::subscription(view, domain)? else {
         return Ok(0);
     };
-    Ok(query::plan(view, &name)?.map_or(0, |plan| plan.hold_ms))
+    Ok(query::plan(view, &name)?.map_or(0, |plan| plan.lifetime_ms))
 }
 
 /// Zero means no limit.
@@ -184,7 +184,7 @@ impl Times {
             })
         };
         Self {
-            lifetime: ms(policy.hold),
+            lifetime: ms(policy.lifetime),
             delay: ms(policy.delay),
             probation: match policy.probation {
                 Probation::For(span) => ms(Some(span)),
@@ -211,7 +211,7 @@ fn shown(policy: &Policy, anybody: bool, networks: &[String]) -> Vec<(&'static s
         ("senders", policy.sender_check.word().to_owned()),
         ("filter", policy.filter.word().to_owned()),
         ("full", full_word(policy.full_for_good).to_owned()),
-        ("askers", askers_word(anybody).to_owned()),
+        ("askers", pickup_acl_word(anybody).to_owned()),
         ("networks", networks.join(" ")),
     ]
 }
@@ -247,7 +247,7 @@ pub(crate) async fn change(
     let change = policy_change(fields)?;
     let max = lifetime_max(&portal.cluster.view(), &domain)?;
     if change
-        .hold_ms
+        .lifetime_ms
         .is_some_and(|lifetime| !is_within(lifetime, max))
     {
         let longest = span_in_words(Duration::from_millis(max));
@@ -260,7 +260,7 @@ pub(crate) async fn change(
         let domain = domain.clone();
         commands.push(Command::SetPolicy { domain, change });
     }
-    if change.hold_ms.is_some() && fields.get("expire_now") != "yes" {
+    if change.lifetime_ms.is_some() && fields.get("expire_now") != "yes" {
         let scope = Scope::Domain(domain.clone());
         let shortened = lifetime::foresee(&portal.cluster, scope, commands.clone()).await?;
         if let Some(shortened) = shortened.filter(|it| it.refusal().is_some()) {
@@ -294,7 +294,7 @@ fn policy_change(fields: &Fields) -> Result<PolicyChange, Problem> {
     let checks = [SenderCheck::Off, SenderCheck::Mark, SenderCheck::Refuse];
     let filters = [Filter::Off, Filter::Mark, Filter::Refuse];
     Ok(PolicyChange {
-        hold_ms: span(fields, "hold")?,
+        lifetime_ms: span(fields, "hold")?,
         delay_ms: span(fields, "delay")?,
         probation_ms: span(fields, "probation")?,
         probe_ms: span(fields, "probe")?,
@@ -322,7 +322,7 @@ fn full_word(for_good: bool) -> &'static str {
     if for_good { "never" } else { "later" }
 }
 
-fn askers_word(anybody: bool) -> &'static str {
+fn pickup_acl_word(anybody: bool) -> &'static str {
     if anybody { "anybody" } else { "networks" }
 }
 
@@ -367,13 +367,13 @@ fn pickup_acl(fields: &Fields, current: PickupAcl) -> Result<Option<PickupAcl>, 
     };
     let added: Vec<&Network> = typed.iter().filter(|it| !shown.contains(it)).collect();
     let is_removed = |it: &Network| shown.contains(it) && !typed.contains(it);
-    if fields.get("askers") == askers_word(true) && !added.is_empty() {
+    if fields.get("askers") == pickup_acl_word(true) && !added.is_empty() {
         let why = "you have entered networks, but \"All clients\" is selected. Select \"Only these addresses and \
                    networks\", or remove them";
         return Err(Problem::Wrong(why.to_owned()));
     }
     let mut list = match (
-        one_of(fields, "askers", &[false, true], askers_word)?,
+        one_of(fields, "askers", &[false, true], pickup_acl_word)?,
         current,
     ) {
         (Some(true), _) => return Ok(Some(PickupAcl::Anybody)),

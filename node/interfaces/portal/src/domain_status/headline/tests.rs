@@ -354,7 +354,7 @@ fn a_change_that_may_be_a_mistake_is_shown() {
     let shortened = Kind::Shortened {
         grace: holdfast_ledger::Grace {
             since: NOW,
-            hold: None,
+            lifetime: None,
         },
         lifetime: Duration::from_secs(3600),
         mail: Shortened {

@@ -1,4 +1,4 @@
-//! SetReading, SetAliases and MarkMail.
+//! SwitchInboxes, SetAliases and MarkMail.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
@@ -13,16 +13,16 @@ use crate::customers::{issuer, outage_mail, source};
 use crate::{Kv, KvError, Refusal, Reply, Seq, Tx, query, refuse, row, tables};
 
 /// Turning inboxes off revokes all keys. It also deletes the private addresses, because an attacker may have set them.
-pub(crate) fn set_reading(tx: &mut Tx<'_>, domain: &Domain, on: bool) -> Result<Reply, KvError> {
+pub(crate) fn switch_inboxes(tx: &mut Tx<'_>, domain: &Domain, on: bool) -> Result<Reply, KvError> {
     if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
-    if on && query::policy(tx.kv, domain)?.reading == Reading::Forbidden {
+    if on && query::policy(tx.kv, domain)?.inboxes == Reading::Forbidden {
         return refuse(Refusal::ReadingForbidden);
     }
     let key = tables::policy(domain);
     let mut policy: proto::PolicyRow = row::get(tx.kv, &key)?.unwrap_or_default();
-    policy.reading = on;
+    policy.inboxes = on;
     policy.away.take_if(|_| !on);
     row::put(tx.kv, &key, &policy);
     if !on {

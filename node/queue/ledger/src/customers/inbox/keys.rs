@@ -323,7 +323,7 @@ pub(crate) fn track_downtime(
 ) -> Result<(), KvError> {
     let key = tables::policy(domain);
     let policy: Option<proto::PolicyRow> = row::get(kv, &key)?;
-    let Some(policy) = policy.filter(|it| it.reading) else {
+    let Some(policy) = policy.filter(|it| it.inboxes) else {
         return Ok(());
     };
     let is_long_past =

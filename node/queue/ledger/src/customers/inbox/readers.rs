@@ -49,7 +49,7 @@ pub fn reading_refusal(
     domain: &Domain,
     account: &Account,
 ) -> Result<Option<Refusal>, KvError> {
-    Ok(match query::policy(kv, domain)?.reading {
+    Ok(match query::policy(kv, domain)?.inboxes {
         _ if !account.may_read || !account.domains.contains(domain) => Some(Refusal::MayNotRead),
         Reading::Off => Some(Refusal::ReadingOff),
         Reading::Forbidden => Some(Refusal::ReadingForbidden),

@@ -47,7 +47,7 @@ pub fn issuer_obstacle(
     let has_right = query::account_row_in(kv, domain, account)?
         .is_some_and(|it| it.invited_by.is_empty() && !it.may_not_read && !it.password.is_empty());
     let policy = query::policy(kv, domain)?;
-    Ok(match policy.reading {
+    Ok(match policy.inboxes {
         _ if !has_right => Some(Refusal::LacksRight),
         _ if policy.cancelled.is_some() => Some(Refusal::Suspended),
         Reading::Off => Some(Refusal::ReadingOff),

@@ -38,7 +38,7 @@ pub(crate) fn set(
     };
     let was_forbidden = in_force
         .as_ref()
-        .is_some_and(|it| it.reading == Some(false));
+        .is_some_and(|it| it.inboxes == Some(false));
     match in_force {
         Some(_) if must_be_new => return refuse(Refusal::PlanExists),
         None if must_exist => return refuse(Refusal::UnknownPlan),
@@ -73,10 +73,10 @@ pub(crate) fn set(
     row.terms.drain(..unneeded);
     row.removed_month = 0;
     row::put(tx.kv, &tables::plan(name), &row);
-    if in_force.is_some() && change.reading == Some(false) {
+    if in_force.is_some() && change.inboxes == Some(false) {
         issuer::apply::review_all(tx)?;
     }
-    if was_forbidden && change.reading == Some(true) {
+    if was_forbidden && change.inboxes == Some(true) {
         inbox::keys::end_after_ban_of_plan(tx, name)?;
     }
     Ok(Reply::Done)
@@ -162,7 +162,7 @@ pub(crate) fn subscribe(
         leave(tx.kv, &old.plan)?;
         join(tx.kv, name)?;
     }
-    if query::policy(tx.kv, domain)?.reading == inbox::Reading::Forbidden {
+    if query::policy(tx.kv, domain)?.inboxes == inbox::Reading::Forbidden {
         inbox::keys::end_after_ban(tx, domain)?;
     }
     grace::apply::put_policy(tx, domain, &new)?;

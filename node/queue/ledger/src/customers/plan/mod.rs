@@ -52,9 +52,9 @@ pub struct Plan {
     /// The number of the cluster's hosts in the domain's MX records. Zero: the default.
     pub mx_hosts: u32,
     /// Whether the plan's domains may turn on inboxes.
-    pub reading: bool,
+    pub inboxes: bool,
     /// Zero: no end.
-    pub hold_ms: u64,
+    pub lifetime_ms: u64,
     pub full_for_good: bool,
     /// How often a primary is checked.
     pub probe_ms: u64,
@@ -101,8 +101,8 @@ impl Plan {
             step_bytes: plan.step_bytes.unwrap_or(0),
             step_price: plan.step_price.unwrap_or(0),
             mx_hosts: plan.mx_hosts.unwrap_or(0),
-            reading: plan.reading.unwrap_or(true),
-            hold_ms: plan.hold_ms.unwrap_or(ms(LIFETIME_DEFAULT)),
+            inboxes: plan.inboxes.unwrap_or(true),
+            lifetime_ms: plan.lifetime_ms.unwrap_or(ms(LIFETIME_DEFAULT)),
             full_for_good: plan.full_for_good.unwrap_or(false),
             probe_ms: plan.probe_ms.unwrap_or(ms(PROBE_DEFAULT)),
             ping: plan.ping.unwrap_or(false),
@@ -128,7 +128,7 @@ impl Plan {
     pub(crate) fn fill(&self, own: proto::Policy, extra_steps: u32) -> proto::Policy {
         let limit = |number: Option<u64>| Some(number.unwrap_or(0));
         proto::Policy {
-            hold_ms: own.hold_ms.or(Some(self.hold_ms)),
+            lifetime_ms: own.lifetime_ms.or(Some(self.lifetime_ms)),
             quota_bytes: own.quota_bytes.or(limit(self.quota_with(extra_steps))),
             quota_messages: own.quota_messages.or(limit(self.quota_messages)),
             full_for_good: own.full_for_good.or(Some(self.full_for_good)),
@@ -150,7 +150,7 @@ pub fn settings_of_every_plan() -> proto::Policy {
 pub(crate) fn further(terms: &proto::Plan) -> proto::Policy {
     let set = with_plan_settings!(proto::Policy::default(), terms);
     proto::Policy {
-        hold_ms: None,
+        lifetime_ms: None,
         keep_finished_ms: None,
         quota_bytes: None,
         quota_messages: None,
@@ -177,7 +177,7 @@ pub(crate) fn follow(own: proto::Policy, plan: Option<&Plan>) -> proto::Policy {
 /// The queue lifetime in these terms. `None`: no end.
 pub(crate) fn lifetime(terms: &proto::Plan) -> Option<Duration> {
     let lifetime = terms
-        .hold_ms
+        .lifetime_ms
         .map_or(LIFETIME_DEFAULT, Duration::from_millis);
     (!lifetime.is_zero()).then_some(lifetime)
 }

@@ -20,7 +20,7 @@ const FORMERS_MAX: usize = 31;
 pub(crate) enum Movement {
     Accepted,
     Delivered,
-    Returned,
+    Bounced,
     Discarded,
     /// By an account of the domain, to any recipients.
     Sent,
@@ -31,7 +31,7 @@ impl Movement {
     pub(crate) fn from_fates(fates: &[Fate]) -> Option<Self> {
         let movements = fates.iter().map(|fate| match fate {
             Fate::Delivered => Self::Delivered,
-            Fate::Bounced { .. } => Self::Returned,
+            Fate::Bounced { .. } => Self::Bounced,
             Fate::Dropped { .. } | Fate::Discarded { .. } => Self::Discarded,
         });
         movements.min()
@@ -67,7 +67,7 @@ pub(crate) fn count(
         let (count, bytes) = match movement {
             Movement::Accepted => (&mut row.accepted_messages, &mut row.accepted_bytes),
             Movement::Delivered => (&mut row.delivered_messages, &mut row.delivered_bytes),
-            Movement::Returned => (&mut row.returned_messages, &mut row.returned_bytes),
+            Movement::Bounced => (&mut row.bounced_messages, &mut row.bounced_bytes),
             Movement::Discarded => (&mut row.discarded_messages, &mut row.discarded_bytes),
             Movement::Sent => (&mut row.sent_messages, &mut row.sent_bytes),
         };

@@ -113,7 +113,7 @@ pub struct Usage {
     pub accepted: Amount,
     pub delivered: Amount,
     /// Bounced.
-    pub returned: Amount,
+    pub bounced: Amount,
     /// Dropped or discarded.
     pub discarded: Amount,
     /// By the domain's accounts and inboxes.
@@ -239,8 +239,8 @@ pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
         accepted_bytes: a.accepted_bytes.saturating_add(b.accepted_bytes),
         delivered_messages: a.delivered_messages.saturating_add(b.delivered_messages),
         delivered_bytes: a.delivered_bytes.saturating_add(b.delivered_bytes),
-        returned_messages: a.returned_messages.saturating_add(b.returned_messages),
-        returned_bytes: a.returned_bytes.saturating_add(b.returned_bytes),
+        bounced_messages: a.bounced_messages.saturating_add(b.bounced_messages),
+        bounced_bytes: a.bounced_bytes.saturating_add(b.bounced_bytes),
         discarded_messages: a.discarded_messages.saturating_add(b.discarded_messages),
         discarded_bytes: a.discarded_bytes.saturating_add(b.discarded_bytes),
         sent_messages: a.sent_messages.saturating_add(b.sent_messages),
@@ -316,7 +316,7 @@ fn usage_of(
         domain: domain.clone(),
         accepted: amount(row.accepted_messages, row.accepted_bytes),
         delivered: amount(row.delivered_messages, row.delivered_bytes),
-        returned: amount(row.returned_messages, row.returned_bytes),
+        bounced: amount(row.bounced_messages, row.bounced_bytes),
         discarded: amount(row.discarded_messages, row.discarded_bytes),
         sent: amount(row.sent_messages, row.sent_bytes),
         fates: row.fates.unwrap_or_default(),

@@ -47,7 +47,7 @@ const NOTIFY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// The queue lifetime, after which a message expires. `None`: unlimited. It is unrelated to mail on hold.
-    pub hold: Option<Duration>,
+    pub lifetime: Option<Duration>,
     /// After how long the sender gets a delay notice. `None`: never.
     pub delay: Option<Duration>,
     pub probation: Probation,
@@ -108,7 +108,7 @@ pub struct Policy {
     /// A shorter outage makes no event.
     pub notify_after: Duration,
     /// Whether the domain's people may read its mail. Only an account with that right changes this.
-    pub reading: Reading,
+    pub inboxes: Reading,
     /// How long a customer's change of the primary waits. `None`: customers cannot change it.
     pub server_change: Option<Duration>,
     /// The last time that `hold` became shorter. This is state, not a setting.
@@ -162,7 +162,7 @@ impl Policy {
         let span = |ms: u64| (ms > 0).then(|| Duration::from_millis(ms));
         let limit = |number: Option<u64>| number.filter(|number| *number > 0);
         Self {
-            hold: policy.hold_ms.map_or(Some(LIFETIME_DEFAULT), span),
+            lifetime: policy.lifetime_ms.map_or(Some(LIFETIME_DEFAULT), span),
             delay: policy.delay_ms.and_then(span),
             probation: match policy.probation_ms {
                 None => Probation::For(PROBATION_DEFAULT),
@@ -212,7 +212,7 @@ impl Policy {
             keep_delivered: Duration::from_millis(policy.keep_delivered_ms.unwrap_or(0)),
             keep_readable: policy.keep_readable.unwrap_or(true),
             readable_for: Duration::ZERO,
-            reading: Reading::Off,
+            inboxes: Reading::Off,
             server_change: policy.server_change_ms.and_then(span),
             grace: None,
             suspended: None,
@@ -232,7 +232,7 @@ impl Policy {
             }))
         };
         PolicyChange {
-            hold_ms: ms(self.hold),
+            lifetime_ms: ms(self.lifetime),
             delay_ms: ms(self.delay),
             probation_ms: match self.probation {
                 Probation::For(span) => ms(Some(span)),
@@ -282,8 +282,8 @@ impl Policy {
 
     /// No message that was received at this time or later expires earlier.
     pub fn lifetime_ends_at(&self, received_at: Timestamp) -> Option<Timestamp> {
-        let hold = self.hold.filter(|_| !self.is_expiry_stopped())?;
-        Some(received_at.max(self.resumed_at).plus(hold))
+        let lifetime = self.lifetime.filter(|_| !self.is_expiry_stopped())?;
+        Some(received_at.max(self.resumed_at).plus(lifetime))
     }
 
     /// How long the content of delivered mail is kept, for redelivery or for inboxes.
@@ -324,7 +324,7 @@ impl Policy {
     pub(crate) fn cancelled_at(self, at: Option<Timestamp>) -> Self {
         at.map_or(self, |at| Self {
             cancelled: Some(at),
-            hold: Some(CANCELLATION_TIME),
+            lifetime: Some(CANCELLATION_TIME),
             resumed_at: at,
             grace: None,
             ..self

@@ -87,10 +87,10 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         name => plan(kv, name)?,
     };
     let of_plan = plan.as_ref().and_then(|plan| plan.grace);
-    let of_plan = of_plan.filter(|it| own.hold_ms.is_none() && it.since.0 > row.grace_ended_ms);
-    let reading = match &plan {
-        Some(plan) if !plan.reading => Reading::Forbidden,
-        _ if row.reading => Reading::On,
+    let of_plan = of_plan.filter(|it| own.lifetime_ms.is_none() && it.since.0 > row.grace_ended_ms);
+    let inboxes = match &plan {
+        Some(plan) if !plan.inboxes => Reading::Forbidden,
+        _ if row.inboxes => Reading::On,
         _ => Reading::Off,
     };
     let filled = plan.map_or(own, |plan| {
@@ -101,9 +101,9 @@ pub fn policy(kv: &dyn KvRead, domain: &Domain) -> Result<Policy, KvError> {
         }
         filled
     });
-    let is_readable = reading == Reading::On && filled.keep_readable != Some(false);
+    let is_readable = inboxes == Reading::On && filled.keep_readable != Some(false);
     Ok(Policy {
-        reading,
+        inboxes,
         readable_for: if is_readable {
             READABLE_FOR
         } else {

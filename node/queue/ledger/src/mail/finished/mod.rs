@@ -228,7 +228,7 @@ impl Finished {
                 Content::Kept { until } => until.0,
                 Content::Removed | Content::Evicted => 0,
             },
-            gave_way: self.content == Content::Evicted,
+            was_evicted: self.content == Content::Evicted,
             listed_until_ms: self.listed_until.0,
         }
     }
@@ -244,7 +244,7 @@ impl Finished {
             summary: row.summary.map(wire::summary_from),
             recipients: recipients.collect::<Result<_, _>>()?,
             content: match row.content_until_ms {
-                0 if row.gave_way => Content::Evicted,
+                0 if row.was_evicted => Content::Evicted,
                 0 => Content::Removed,
                 ms => Content::Kept {
                     until: Timestamp(ms),

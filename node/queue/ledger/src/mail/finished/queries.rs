@@ -129,7 +129,7 @@ pub fn has_finished_mail_to_sweep(kv: &dyn KvRead, now: Timestamp) -> Result<boo
     Ok(false)
 }
 
-/// Whether there is content that `GiveWay` evicts.
+/// Whether there is content that `EvictContent` evicts.
 pub fn can_evict_finished(kv: &dyn KvRead) -> Result<bool, KvError> {
     has_any(kv, &Rank::EVICTABLE)
 }

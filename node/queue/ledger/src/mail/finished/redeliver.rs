@@ -100,7 +100,7 @@ fn queue(
             continue;
         };
         let mut domain_books = Books::open(tx, domain)?;
-        let lifetime = domain_books.policy.hold.unwrap_or(GRACE_TIME);
+        let lifetime = domain_books.policy.lifetime.unwrap_or(GRACE_TIME);
         let answer = |to: &&Ended| proto::Answer {
             recipient: to.recipient,
             before: known_to_sender(to, &unnotified).into(),

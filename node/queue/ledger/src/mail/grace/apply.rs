@@ -25,7 +25,7 @@ pub(crate) fn after_change(tx: &mut Tx<'_>, domain: &Domain, old: &Policy) -> Re
         return Ok(());
     }
     let new = query::policy(tx.kv, domain)?;
-    if let Some(grace) = Grace::after_change(old.grace, (old.hold, new.hold), tx.now) {
+    if let Some(grace) = Grace::after_change(old.grace, (old.lifetime, new.lifetime), tx.now) {
         let key = tables::policy(domain);
         let mut row: proto::PolicyRow = row::get(tx.kv, &key)?.unwrap_or_default();
         row.grace = Some(grace.to_row());

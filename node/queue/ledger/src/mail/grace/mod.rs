@@ -19,7 +19,7 @@ pub struct Grace {
     /// When the lifetime became shorter.
     pub since: Timestamp,
     /// The lifetime before. `None`: no end.
-    pub hold: Option<Duration>,
+    pub lifetime: Option<Duration>,
 }
 
 impl Grace {
@@ -32,7 +32,7 @@ impl Grace {
         let running = earlier.filter(|grace| grace.until() > now);
         let begun = Self {
             since: now,
-            hold: old,
+            lifetime: old,
         };
         Self::longest(running, is_shorter(new, old).then_some(begun))
     }
@@ -43,9 +43,13 @@ impl Grace {
             return a.or(b);
         };
         let (first, last) = if a.since <= b.since { (a, b) } else { (b, a) };
-        let keeps_longer = first.until() > last.since && is_shorter(last.hold, first.hold);
+        let keeps_longer = first.until() > last.since && is_shorter(last.lifetime, first.lifetime);
         Some(Self {
-            hold: if keeps_longer { first.hold } else { last.hold },
+            lifetime: if keeps_longer {
+                first.lifetime
+            } else {
+                last.lifetime
+            },
             ..last
         })
     }
@@ -57,7 +61,7 @@ impl Grace {
     /// Until when the grace period keeps a message that was received at this time, and whose lifetime counts from
     /// `begin`. `None`: the message came after the change.
     pub(crate) fn keeps_until(self, received_at: Timestamp, begin: Timestamp) -> Option<Timestamp> {
-        let former_end = self.hold.map(|hold| begin.plus(hold));
+        let former_end = self.lifetime.map(|lifetime| begin.plus(lifetime));
         let end = former_end.map_or(self.until(), |end| end.min(self.until()));
         (received_at <= self.since).then_some(end)
     }
@@ -65,15 +69,15 @@ impl Grace {
     pub(crate) fn from_row(row: proto::Grace) -> Self {
         Self {
             since: Timestamp(row.since_ms),
-            hold: (row.hold_ms > 0).then(|| Duration::from_millis(row.hold_ms)),
+            lifetime: (row.lifetime_ms > 0).then(|| Duration::from_millis(row.lifetime_ms)),
         }
     }
 
     pub(crate) fn to_row(self) -> proto::Grace {
-        let ms = |hold: Duration| u64::try_from(hold.as_millis()).unwrap_or(u64::MAX);
+        let ms = |lifetime: Duration| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
         proto::Grace {
             since_ms: self.since.0,
-            hold_ms: self.hold.map_or(0, ms),
+            lifetime_ms: self.lifetime.map_or(0, ms),
         }
     }
 }

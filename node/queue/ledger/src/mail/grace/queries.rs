@@ -51,7 +51,8 @@ pub struct Shortened {
 /// The grace of a domain with mail, while it runs and the lifetime is still shorter than before.
 pub fn grace(kv: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Option<Grace>, KvError> {
     let policy = policy(kv, domain)?;
-    let is_running = |grace: &Grace| grace.until() > now && is_shorter(policy.hold, grace.hold);
+    let is_running =
+        |grace: &Grace| grace.until() > now && is_shorter(policy.lifetime, grace.lifetime);
     match policy.grace.filter(is_running) {
         Some(grace) if charged(kv, domain)?.messages > 0 => Ok(Some(grace)),
         _ => Ok(None),

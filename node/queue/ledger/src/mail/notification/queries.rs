@@ -92,7 +92,7 @@ fn dsn_recipient(key: &[u8], pending: proto::DsnRecipient) -> Result<DsnRecipien
         why: match proto::DsnReason::try_from(pending.why) {
             Ok(proto::DsnReason::Refused) => Why::Refused,
             Ok(proto::DsnReason::Expired) => Why::Expired,
-            Ok(proto::DsnReason::Returned) => Why::Returned,
+            Ok(proto::DsnReason::BouncedByHand) => Why::Returned,
             Ok(proto::DsnReason::Delayed) => Why::Delayed,
             Ok(proto::DsnReason::Relayed) => Why::Relayed,
             _ => return Err(unreadable(key, "it does not say why")),

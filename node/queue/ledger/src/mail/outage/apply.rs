@@ -136,7 +136,7 @@ pub(crate) fn count(
             outage.waiting = outage.waiting.saturating_sub(1);
             match movement {
                 Movement::Delivered => outage.delivered += 1,
-                Movement::Returned => outage.bounced += 1,
+                Movement::Bounced => outage.bounced += 1,
                 Movement::Discarded | Movement::Accepted | Movement::Sent => outage.dropped += 1,
             }
             is_changed = true;

@@ -44,7 +44,7 @@ pub(crate) fn restart_for_outage(tx: &mut Tx<'_>, domain: &Domain) -> Result<(),
     tx.kv.delete(&tables::rounds(domain));
     let old = read(tx.kv, domain)?;
     let new = proto::HealthRow {
-        habits: acceptance_history::without_streak(old.habits),
+        acceptance_history: acceptance_history::without_streak(old.acceptance_history),
         answers: old.answers,
         ..restarted_at(tx.now).to_row()
     };

@@ -228,7 +228,8 @@ fn outlast_restore(books: &Books<'_>, rows: &mut MessageRows<'_>, case: &Refusal
     let last_try = case
         .kept_until(probation)
         .min(expires_at.plus(RESTORE_TIME));
-    if books.policy.hold >= Some(RESTORE_TIME) && books.now < last_try && expires_at <= last_try {
+    if books.policy.lifetime >= Some(RESTORE_TIME) && books.now < last_try && expires_at <= last_try
+    {
         rows.refused.kept_until_ms = rows.refused.kept_until_ms.max(last_try.plus(TURN_TIME).0);
     }
 }

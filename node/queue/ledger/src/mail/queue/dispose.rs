@@ -226,7 +226,7 @@ fn change_state(
                 cause: Cause::ByHand,
                 reason: match state {
                     State::Refused => proto::DsnReason::Refused,
-                    _ => proto::DsnReason::Returned,
+                    _ => proto::DsnReason::BouncedByHand,
                 },
                 notify_from: now,
                 is_routine: false,

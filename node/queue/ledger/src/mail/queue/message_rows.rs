@@ -193,7 +193,7 @@ impl<'a> MessageRows<'a> {
     ) {
         from.round = None;
         // The message's lifetime may have ended meanwhile, and it must not expire before it is tried.
-        let time = (books.policy.hold).map_or(GRACE_TIME, |it| it.min(GRACE_TIME));
+        let time = (books.policy.lifetime).map_or(GRACE_TIME, |it| it.min(GRACE_TIME));
         from.kept_until_ms = from.kept_until_ms.max(books.now.plus(time).0);
         self.queue(from, effects);
     }

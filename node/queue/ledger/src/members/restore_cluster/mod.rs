@@ -205,10 +205,10 @@ fn put_on_hold(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvEr
                 .into_iter()
                 .filter(|(key, _)| !before.contains(key))
             {
-                let held: proto::QueueRow = row::decode(&key, &value)?;
+                let queued: proto::QueueRow = row::decode(&key, &value)?;
                 let new_row = proto::QueueRow {
                     last_reply: RESTORED.to_owned(),
-                    ..held
+                    ..queued
                 };
                 row::put(kv, &key, &new_row);
             }

@@ -309,7 +309,7 @@ fn a_message_without_content_goes_whatever_is_left_of_it() {
 }
 
 #[test]
-fn what_was_refused_and_would_be_tried_again_is_set_aside_too() {
+fn what_was_refused_and_would_be_tried_again_is_put_on_hold_too() {
     let mut old = Old::new();
     let home = domain("example.org");
     let envelope = message(1);

@@ -89,7 +89,7 @@ impl World {
             domains: vec![domain(name)],
         };
         self.enter(of_account(account, add));
-        self.enter(Command::SetReading {
+        self.enter(Command::SwitchInboxes {
             domain: domain(name),
             on: true,
         });

@@ -31,7 +31,7 @@ pub(crate) fn without_former_owner(all: Usage, record: &DomainRow, month: Month)
     Usage {
         accepted,
         delivered: less(all.delivered, old.delivered_messages, old.delivered_bytes),
-        returned: less(all.returned, old.returned_messages, old.returned_bytes),
+        bounced: less(all.bounced, old.bounced_messages, old.bounced_bytes),
         discarded: less(all.discarded, old.discarded_messages, old.discarded_bytes),
         sent: less(all.sent, old.sent_messages, old.sent_bytes),
         fates: FateCounts {

@@ -14,18 +14,22 @@ const REFUSED_IN_A_ROW: u32 = 5;
 
 /// The row's answer log, or else the one that its history becomes. The mail that the history keeps stays kept.
 pub(crate) fn answer_log(health: proto::HealthRow, now: Timestamp) -> Option<proto::AnswerLog> {
-    let converted = |history: proto::Habits| proto::AnswerLog {
+    let converted = |history: proto::AcceptanceHistory| proto::AnswerLog {
         newest_accepted_ms: history.newest_accepted_ms,
         backlog_accepted_ms: history.backlog_accepted_ms,
         kept_until_ms: if refuses_all(&history) { now.0 } else { 0 },
         ..proto::AnswerLog::default()
     };
-    health.answers.or_else(|| health.habits.map(converted))
+    health
+        .answers
+        .or_else(|| health.acceptance_history.map(converted))
 }
 
 /// The history after an outage: without its streak of refusals, but with what the primary accepts, and with a doubt.
-pub(crate) fn without_streak(history: Option<proto::Habits>) -> Option<proto::Habits> {
-    let mut history = proto::Habits {
+pub(crate) fn without_streak(
+    history: Option<proto::AcceptanceHistory>,
+) -> Option<proto::AcceptanceHistory> {
+    let mut history = proto::AcceptanceHistory {
         refused: 0,
         familiar: 0,
         first_name: 0,
@@ -36,10 +40,10 @@ pub(crate) fn without_streak(history: Option<proto::Habits>) -> Option<proto::Ha
     if history.doubted_since_ms == 0 {
         history.refused_mail.clear();
     }
-    (history != proto::Habits::default()).then_some(history)
+    (history != proto::AcceptanceHistory::default()).then_some(history)
 }
 
-fn refuses_all(history: &proto::Habits) -> bool {
+fn refuses_all(history: &proto::AcceptanceHistory) -> bool {
     history.doubted_since_ms != 0 || history.familiar >= REFUSED_IN_A_ROW && history.is_general
 }
 
@@ -50,10 +54,10 @@ pub(super) fn rewritten(
     now: Timestamp,
 ) -> Result<Option<Vec<u8>>, KvError> {
     let mut health: proto::HealthRow = row::decode(key, value)?;
-    if health.habits.is_none() {
+    if health.acceptance_history.is_none() {
         return Ok(None);
     }
     health.answers = AnswerLog::from_row(health.clone(), now).into_field();
-    health.habits = None;
+    health.acceptance_history = None;
     Ok(Some(health.encode_to_vec()))
 }

@@ -158,11 +158,11 @@ impl World {
     fn doubt_at_level_9(&mut self) {
         let health = proto::HealthRow {
             taken: 3,
-            habits: Some(proto::Habits {
+            acceptance_history: Some(proto::AcceptanceHistory {
                 mailboxes: vec![7],
                 doubted_since_ms: 5,
                 newest_accepted_ms: 4,
-                ..proto::Habits::default()
+                ..proto::AcceptanceHistory::default()
             }),
             ..proto::HealthRow::default()
         };
@@ -255,7 +255,7 @@ fn an_acceptance_history_becomes_an_answer_log() {
     });
     assert_eq!(log.kept().1, NOW);
     let health: proto::HealthRow = world.row(&tables::health(&domain));
-    assert_eq!(health.habits, None);
+    assert_eq!(health.acceptance_history, None);
 }
 
 #[test]

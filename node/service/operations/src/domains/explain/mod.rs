@@ -264,7 +264,7 @@ fn plan(facts: &Facts<'_>) -> Option<String> {
     let own = [
         own.quota_bytes.map(|_| "the quota of bytes"),
         own.quota_messages.map(|_| "the quota of messages"),
-        own.hold_ms.map(|_| "how long mail is queued"),
+        own.lifetime_ms.map(|_| "how long mail is queued"),
         own.keep_finished_ms
             .map(|_| "how long finished mail is kept"),
         own.full_for_good
@@ -461,7 +461,7 @@ fn recipients(facts: &Facts<'_>) -> String {
 }
 
 fn lifetime(facts: &Facts<'_>) -> String {
-    match facts.policy.hold {
+    match facts.policy.lifetime {
         Some(lifetime) => format!(
             "Mail that cannot be delivered is tried again for {} after it arrived. Then it expires, and {}.",
             facts.units.span(lifetime),

@@ -64,7 +64,7 @@ fn a_new_domain_is_told_of_in_words() {
     );
     let own = PolicyChange {
         quota_bytes: Some(0),
-        hold_ms: Some(1),
+        lifetime_ms: Some(1),
         ..PolicyChange::default()
     };
     assert_eq!(

@@ -109,12 +109,12 @@ impl Shortened {
         now: Timestamp,
     ) -> Result<(), KvError> {
         let running = old.grace.filter(|grace| grace.until() > now);
-        let before = running.map_or(old.hold, |grace| longer(grace.hold, old.hold));
-        let is_below = |other: Option<Duration>| new.hold != longer(new.hold, other);
-        let Some(lifetime) = new.hold.filter(|_| is_below(before)) else {
+        let before = running.map_or(old.lifetime, |grace| longer(grace.lifetime, old.lifetime));
+        let is_below = |other: Option<Duration>| new.lifetime != longer(new.lifetime, other);
+        let Some(lifetime) = new.lifetime.filter(|_| is_below(before)) else {
             return Ok(());
         };
-        let earlier = running.filter(|_| !is_below(old.hold));
+        let earlier = running.filter(|_| !is_below(old.lifetime));
         let since = earlier.map_or(now, |grace| grace.since);
         let grace = new.grace.filter(|grace| grace.until() > now);
         let without_grace = Policy {
@@ -214,7 +214,7 @@ fn queues(view: &dyn KvRead, scope: &Scope) -> Result<Vec<(Domain, Domain)>, KvE
             Scope::Domain(domain) => owner == *domain,
             Scope::Plan(name) => {
                 query::subscription(view, &owner)?.is_some_and(|(plan, _)| plan == *name)
-                    && query::own_policy(view, &owner)?.hold_ms.is_none()
+                    && query::own_policy(view, &owner)?.lifetime_ms.is_none()
             }
         };
         found.extend(is_meant.then_some((queue, owner)));

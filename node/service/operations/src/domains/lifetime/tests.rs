@@ -10,7 +10,7 @@ fn hold(name: &str, ms: u64) -> Command {
     Command::SetPolicy {
         domain: domain(name),
         change: PolicyChange {
-            hold_ms: Some(ms),
+            lifetime_ms: Some(ms),
             ..PolicyChange::default()
         },
     }
@@ -21,7 +21,7 @@ fn plan(name: &str, ms: u64) -> Command {
         name: name.to_owned(),
         change: PlanChange {
             currency: Some("EUR".to_owned()),
-            hold_ms: Some(ms),
+            lifetime_ms: Some(ms),
             ..PlanChange::default()
         },
         must_be_new: false,

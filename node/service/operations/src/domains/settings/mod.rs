@@ -80,7 +80,7 @@ pub static SETTINGS: &[Setting] = &[
                shorter one applies to queued mail only after a day [unless set: 5d]",
         key: "hold_seconds",
         kind: Kind::Time(Time {
-            at: |policy| &mut policy.hold_ms,
+            at: |policy| &mut policy.lifetime_ms,
             words: &[("quota", 0)],
             least: Duration::from_secs(60),
             most: TIME_MAX,

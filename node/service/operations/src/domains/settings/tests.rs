@@ -12,7 +12,7 @@ fn setting(name: &str) -> &'static Setting {
 #[test]
 fn every_field_of_a_policy_has_a_row_that_reads_what_it_writes() {
     let other = Policy {
-        hold: None,
+        lifetime: None,
         delay: Some(Duration::from_millis(90_061_001)),
         probation: Probation::Endless,
         quota_bytes: Some(1_234_567_891),

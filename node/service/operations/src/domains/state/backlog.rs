@@ -66,7 +66,7 @@ pub fn expiring(
     now: Timestamp,
 ) -> Result<Option<Expiring>, KvError> {
     let policy = query::policy(view, domain)?;
-    let Some(lifetime) = policy.hold else {
+    let Some(lifetime) = policy.lifetime else {
         return Ok(None);
     };
     let until = now.plus(WARN_BEFORE.min(lifetime / 2));

@@ -356,7 +356,7 @@ impl<'a> States<'a> {
         if let Some((since, why)) = source.and_then(|it| it.fault(self.now)) {
             state.add(Some(since), Kind::SourceFailed { why });
         }
-        if let (Some(grace), Some(lifetime)) = (policy.grace, policy.hold) {
+        if let (Some(grace), Some(lifetime)) = (policy.grace, policy.lifetime) {
             let mail = query::shortened(self.view, domain, &mut self.hosts, self.now, COUNTED_MAX)?;
             if mail.messages > 0 {
                 state.add(

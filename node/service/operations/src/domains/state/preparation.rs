@@ -16,7 +16,7 @@ impl States<'_> {
         state: &mut DomainState,
     ) -> Result<(), KvError> {
         let view = self.view;
-        if policy.reading != Reading::On || policy.cancelled.is_some() {
+        if policy.inboxes != Reading::On || policy.cancelled.is_some() {
             return Ok(());
         }
         let people = self.service.private_addresses.counts(view, domain)?.waiting;
@@ -46,7 +46,7 @@ impl States<'_> {
     /// one has, or one of the two ways has stopped working.
     pub fn prepared_people(&self, domain: &Domain) -> Result<Option<(u64, u64)>, KvError> {
         let view = self.view;
-        if query::policy(view, domain)?.reading != Reading::On {
+        if query::policy(view, domain)?.inboxes != Reading::On {
             return Ok(None);
         }
         let addresses = self.service.private_addresses.counts(view, domain)?;

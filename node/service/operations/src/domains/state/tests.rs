@@ -300,7 +300,7 @@ fn the_mail_of_a_host_below_the_domain_counts_too() {
     ledger.set(
         NAME,
         PolicyChange {
-            hold_ms: Some(86_400_000),
+            lifetime_ms: Some(86_400_000),
             ..PolicyChange::default()
         },
     );
@@ -372,7 +372,7 @@ fn mail_that_needs_a_person_keeps_the_domain_from_being_green() {
     ledger.set(
         NAME,
         PolicyChange {
-            hold_ms: Some(86_400_000),
+            lifetime_ms: Some(86_400_000),
             ..PolicyChange::default()
         },
     );

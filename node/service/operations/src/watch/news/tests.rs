@@ -209,7 +209,7 @@ fn mail_that_stands_or_is_about_to_expire_is_news() {
     leader.ledger.set(
         NAME,
         PolicyChange {
-            hold_ms: Some(4 * 3_600_000),
+            lifetime_ms: Some(4 * 3_600_000),
             ..PolicyChange::default()
         },
     );
