@@ -420,15 +420,19 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
         ] {
             assert_eq!(joe.get(&path).code, 303, "{path}");
         }
-        fill_in(
-            &admin,
-            INBOXES,
-            &[
-                ("do", "aliases"),
-                ("inbox", "joe"),
-                ("aliases", "Sales@example.test"),
-            ],
-        );
+        let person = format!("{INBOXES}/person");
+        let form_of_joe = || admin.get(&format!("{person}?mailbox=joe")).body;
+        let save_aliases = |form: &str, aliases: &str| {
+            let fields = [
+                ("key", between(form, "name=\"key\" value=\"", '"')),
+                ("version", between(form, "name=\"version\" value=\"", '"')),
+                ("do", "save"),
+                ("mailbox", "joe"),
+                ("aliases", aliases),
+            ];
+            admin.send_form(&person, &fields).code
+        };
+        assert_eq!(save_aliases(&form_of_joe(), "Sales@example.test"), 303);
         assert_eq!(codes(&sales), [200; 7]);
         api.post("/mail", &json!({"how": "hold", "ids": [sales]}));
         assert_eq!(codes(&sales), [404; 7], "on hold");
@@ -442,6 +446,8 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
                 ("bcc", to),
                 ("subject", "note"),
                 ("forwarded", forwarded),
+                ("offered0", "a.bin"),
+                ("along0", "yes"),
             ];
             fill_in(&joe, "/inbox/write", &fields).code
         };
@@ -474,18 +480,11 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
         );
 
         let is_open = |web: &Web| web.get("/inbox").code == 200;
+        let form = form_of_joe();
         sandbox.must("n1", &["account", "set", NAME, "--may-read", "no"]);
         assert!(!is_open(&joe));
         assert_eq!(by_account(&own), ([404; 3], [409; 3]), "no right");
-        assert_eq!(
-            fill_in(
-                &admin,
-                INBOXES,
-                &[("do", "aliases"), ("inbox", "joe"), ("aliases", "kim")]
-            )
-            .code,
-            422
-        );
+        assert_eq!(save_aliases(&form, "sales, joey"), 422);
         sandbox.must("n1", &["account", "set", NAME, "--may-read", "yes"]);
         assert!(!is_open(&joe) && !is_open(&kim), "a link has come back");
         let let_in = |name: &str| {
