@@ -16,6 +16,25 @@ fn the_constants_name_at_most_two_levels() {
 }
 
 #[test]
+fn the_package_and_the_ansible_role_know_the_previous_level() {
+    let number_after = |path: &str, start: &str| {
+        let text = read(path);
+        let (_, rest) = text.split_once(start).expect(start);
+        String::from_iter(rest.chars().take_while(char::is_ascii_digit))
+    };
+    let previous = number_after(&format!("{LEVELS}mod.rs"), "const PREVIOUS: u32 = ");
+    assert_eq!(
+        number_after("ops/debian/preinst", "PREVIOUS_LEVEL="),
+        previous
+    );
+    let defaults = "ops/ansible/roles/holdfast/defaults/main.yml";
+    assert_eq!(
+        number_after(defaults, "holdfast_previous_level: "),
+        previous
+    );
+}
+
+#[test]
 fn only_a_migration_names_a_level_by_its_number() {
     let mut faults = Vec::new();
     for path in files("node") {

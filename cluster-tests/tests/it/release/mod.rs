@@ -7,6 +7,7 @@ mod going_live;
 mod install_page;
 mod one_node;
 mod package;
+mod preinst;
 mod refused_mail;
 mod stored_data;
 pub(crate) mod upgrade;

@@ -2,6 +2,7 @@
 
 mod age;
 mod catch_up;
+mod conversion;
 mod copies;
 mod disk_space;
 mod failover;
