@@ -113,8 +113,8 @@ fn queue_entries(
         add(refused, |_| State::Refused);
     }
     if states.contains(&State::OnHold) || states.contains(&State::Deleted) {
-        let kept_back = query::on_hold(view, domain, after, BATCH_ROWS)?;
-        add(kept_back, |entry| match entry.discard_at {
+        let on_hold = query::on_hold(view, domain, after, BATCH_ROWS)?;
+        add(on_hold, |entry| match entry.discard_at {
             None => State::OnHold,
             Some(_) => State::Deleted,
         });
