@@ -174,7 +174,7 @@ fn check_reports(recording: &Recording) {
         assert!(logs.contains(&message.id), "{logs}");
         let (_, domain) = message.to[0].split_once('@').expect("an address");
         let audit = recording.output_of(&["audit", "--domain", domain]);
-        assert!(audit.contains("on hold"), "{audit}");
+        assert!(audit.contains(&message.id), "{audit}");
     }
 }
 

@@ -15,6 +15,8 @@ use crate::raft::types::LogId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConversionStep {
     Wait,
+    /// This member runs, and has not applied as much as this node yet.
+    WaitFor(u64),
     Convert,
     CopyFrom(u64),
     Start,
@@ -41,7 +43,10 @@ pub(super) fn next_step(
     if at_stage(ConversionStage::InUse).any(|(_, it)| is_same(&it)) {
         return ConversionStep::Start;
     }
-    if let Some((id, _)) = at_stage(ConversionStage::InUse).max_by_key(|(_, it)| it.applied) {
+    if let Some((id, it)) = at_stage(ConversionStage::InUse).max_by_key(|(_, it)| it.applied) {
+        if it.applied < own.applied {
+            return ConversionStep::WaitFor(id);
+        }
         return ConversionStep::CopyFrom(id);
     }
     let is_lower = |id, other: &ConversionProgress| {
@@ -149,6 +154,19 @@ mod tests {
         );
         // They have applied a finalization that was in their logs.
         assert_eq!(step(early, [None, Some(at(InUse, 0, 0, 0))]), CopyFrom(3));
+    }
+
+    #[test]
+    fn no_state_is_copied_that_is_behind() {
+        let own = ConversionProgress {
+            applied: 10,
+            ..at(Converted, 3, 10, 1)
+        };
+        let behind = ConversionProgress {
+            applied: 8,
+            ..at(InUse, 0, 0, 0)
+        };
+        assert_eq!(step(own, [Some(behind), None]), ConversionStep::WaitFor(2));
     }
 
     #[test]

@@ -39,6 +39,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::membership::credentials::NodeCredentials;
+use crate::raft::divergence;
 use crate::raft::snapshot::Snapshots;
 use crate::raft::snapshot_transfer;
 use crate::raft::types::RaftNode;
@@ -65,6 +66,10 @@ pub fn await_conversion<'a>(
     Box::pin(async move {
         if !stored::is_waiting(&stores.ledger)? {
             return Ok(());
+        }
+        // Such a node may have the only copy of some mail. It must neither lose its state nor pass it on.
+        if let Some(why) = divergence::mark(&options.data_dir)? {
+            return Err(StartError::Diverged(why));
         }
         let identity = Arc::new(stores.identity.clone());
         let credentials = NodeCredentials::open(&options.data_dir, &identity)
@@ -132,6 +137,11 @@ impl WaitingNode<'_> {
                             error.message()
                         )),
                     },
+                    ConversionStep::WaitFor(behind) => report(format!(
+                        "its data is of an older release, and {} runs with a state that is behind it. If that \
+                         member finds no quorum, run `holdfast cluster recover`",
+                        members[&behind].name
+                    )),
                     ConversionStep::Wait => report(reason_to_wait(own, &members, &answers)),
                 }
                 sleep(ASK_EVERY).await;
@@ -167,12 +177,12 @@ impl WaitingNode<'_> {
         let failed = |error: io::Error| Status::internal(error.to_string());
         let mut client = self.client(source, Purpose::Bulk)?;
         let mut parts = client.state(self.request(source)).await?.into_inner();
-        let progress = parts.message().await?.and_then(|head| head.conversion);
-        let progress = progress.ok_or_else(|| Status::data_loss("it has no beginning"))?;
+        let head = parts.message().await?;
+        let head = head.ok_or_else(|| Status::data_loss("it has no beginning"))?;
         let snapshots = Snapshots::open(&self.options.data_dir).map_err(failed)?;
         let file = snapshot_transfer::receive(&snapshots, source, parts).await?;
         let store = self.store.clone();
-        let installed = blocking(move || stored::install(&store, &file, progress)).await;
+        let installed = blocking(move || stored::install(&store, &file, &head)).await;
         installed.flatten().map_err(failed)
     }
 

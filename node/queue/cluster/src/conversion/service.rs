@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::stored;
 use crate::Identity;
-use crate::raft::snapshot_transfer;
+use crate::raft::{divergence, snapshot_transfer};
 use crate::rpc::peers::Peers;
 use crate::rpc::service::{broken, caller};
 
@@ -84,6 +84,7 @@ impl Conversion for ConversionService {
         }
         let head = wire::SnapshotPart {
             conversion: Some(progress),
+            term_bounds: divergence::term_bounds(&view).map_err(broken)?,
             ..wire::SnapshotPart::default()
         };
         let rows = snapshot_transfer::parts(snapshot_transfer::of_view(view).map_err(broken)?);

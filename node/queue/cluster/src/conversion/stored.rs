@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use holdfast_cluster_proto::{ConversionProgress, ConversionStage};
+use holdfast_cluster_proto::{ConversionProgress, ConversionStage, SnapshotPart};
 use holdfast_ledger::migration::{ConversionReport, needs_conversion};
 use holdfast_ledger::{level, query};
-use holdfast_mail::mutant;
+use holdfast_mail::{NodeId, mutant};
 use holdfast_storage::{Store, View};
 use holdfast_system::blocking;
 use openraft::storage::RaftLogStorage;
 use prost::Message;
 
 use super::log_tail;
-use crate::raft::codec;
 use crate::raft::log_storage::{self, LogStorage};
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{LogId, RaftNode, StoredMembership, Vote};
+use crate::raft::{codec, divergence};
 
 /// The meta row with the [`ConversionProgress`] of a state that was converted.
 const CONVERSION: &[u8] = b"conversion";
@@ -63,6 +63,12 @@ pub(super) fn members(store: &Store) -> io::Result<BTreeMap<u64, RaftNode>> {
     let (_, stored) = log_tail::end(store)?;
     let nodes = stored.membership().nodes();
     let mut members: BTreeMap<_, _> = nodes.map(|(id, node)| (*id, node.clone())).collect();
+    // An older release could leave a removed learner in Raft's membership.
+    for learner in stored.membership().non_write_voter_ids() {
+        if query::is_removed(&store.view(), NodeId(learner)).map_err(io::Error::other)? {
+            members.remove(&learner);
+        }
+    }
     for member in query::members(&store.view()).map_err(io::Error::other)? {
         if let Some(node) = members.get_mut(&member.id.0) {
             node.cluster_address = member.cluster_address;
@@ -102,9 +108,9 @@ pub(crate) fn log(report: &ConversionReport) {
     );
     for (message, refusal) in &report.on_hold {
         tracing::warn!(
-            %message,
+            msg = %message,
             "a message is on hold, because the older release may have accepted it, and this one refuses it \
-             ({refusal}); `holdfast mail list --status on-hold` lists it"
+             ({refusal}); `holdfast mail list --on-hold` lists it"
         );
     }
     for (change, refusal) in &report.not_applied {
@@ -114,16 +120,22 @@ pub(crate) fn log(report: &ConversionReport) {
     }
 }
 
-/// Replaces the state by that of another member, whose progress was `source`. This call blocks.
-pub(super) fn install(
-    store: &Store,
-    file: &SnapshotFile,
-    source: ConversionProgress,
-) -> io::Result<()> {
+/// Replaces the state by that of another member, which began with `head`. This call blocks.
+pub(super) fn install(store: &Store, file: &SnapshotFile, head: &SnapshotPart) -> io::Result<()> {
     // The file is checked before anything is changed.
     let (meta, mut rows) = file.rows()?;
     rows.try_for_each(|row| row.map(drop))?;
-    let last = meta.last_log_id;
+    let (last, source) = (meta.last_log_id, head.conversion.unwrap_or_default());
+    // What a node has applied was committed, unless it was the tail of a converted log.
+    let is_old = progress(store)?.stage() == ConversionStage::Old;
+    let applied = log_tail::applied(store)?.filter(|_| is_old);
+    let mut theirs = head.term_bounds.iter().map(codec::log_id).chain(last);
+    if applied.is_some_and(|applied| theirs.any(|id| divergence::contradict(id, applied))) {
+        return Err(io::Error::other(
+            "its history differs from this node's, which may have mail that it lacks. Follow the runbook \
+             HoldfastStatesDiffer",
+        ));
+    }
     let is_behind = match source.stage() {
         ConversionStage::Converted => last < log_tail::end(store)?.0,
         _ => last < log_tail::applied(store)?,

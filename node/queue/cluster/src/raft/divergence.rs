@@ -112,7 +112,7 @@ fn reason(details: &str) -> String {
 }
 
 /// Whether no log can have both entries. In one log, a later entry never has an earlier leader.
-fn contradict(one: LogId, other: LogId) -> bool {
+pub(crate) fn contradict(one: LogId, other: LogId) -> bool {
     let by_leader = one.leader_id.cmp(&other.leader_id);
     by_leader != Ordering::Equal && by_leader != one.index.cmp(&other.index)
 }
@@ -124,7 +124,7 @@ fn write_mark(data_dir: &Path, why: &str) -> io::Result<()> {
     file.sync_all()
 }
 
-pub(super) fn term_bounds(view: &View) -> io::Result<Vec<wire::LogId>> {
+pub(crate) fn term_bounds(view: &View) -> io::Result<Vec<wire::LogId>> {
     let bytes = view.meta(TERM_BOUNDS)?.unwrap_or_default();
     Ok(wire::TermBounds::decode(&bytes[..])?.log_ids)
 }

@@ -11,10 +11,11 @@ use crate::mail::{finished, lease, verify_cache};
 use crate::{KvError, Reply, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, Tx, migration, query, row, tables};
 
 pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
+    let more = migration::rewrite::step(tx)?;
     if query::is_rehearsal(tx.kv)? {
-        return Ok(Reply::Swept { more: false });
+        return Ok(Reply::Swept { more });
     }
-    let more = sweep_tombstones(tx)?;
+    let more = sweep_tombstones(tx)? || more;
     sweep_invitations(tx)?;
     verify_cache::apply::sweep(tx)?;
     let more = usage::apply::sweep(tx.kv, tx.now)? || more;
@@ -24,7 +25,6 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
     let more = inbox::settle::sweep(tx)? || more;
     let more = inbox::leavers::sweep(tx.kv)? || more;
     let more = sent_list::sweep(tx.kv, tx.now)? || more;
-    let more = migration::rewrite::step(tx)? || more;
     receivers::sweep(tx.kv, tx.now)?;
     plan::apply::sweep(tx.kv, tx.now)?;
     if !more {

@@ -159,7 +159,8 @@ impl LogTail {
             return Ok(());
         }
         let Reply::Accepted { seq } = accept::queue_unchecked(tx, envelope)? else {
-            return Err(KvError(format!("message {} cannot be stored", envelope.id)));
+            // It has a recipient without a domain.
+            return Ok(());
         };
         for domain in envelope.domains() {
             self.refused

@@ -46,6 +46,14 @@ pub(crate) fn extend_lifetimes(kv: &mut dyn Kv, waited: Duration) -> Result<(), 
             if let Some(end) = received_at.and_then(|at| policy.expires_at(at)) {
                 queued.kept_until_ms = end.max(Timestamp(queued.kept_until_ms)).plus(waited).0;
             }
+            // Refused mail ends by the age of its first refusal.
+            for answer in queued
+                .answers
+                .iter_mut()
+                .filter(|it| it.first_refused_ms != 0)
+            {
+                answer.first_refused_ms = Timestamp(answer.first_refused_ms).plus(waited).0;
+            }
             Ok(())
         })?;
     }

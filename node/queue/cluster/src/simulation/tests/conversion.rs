@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::{Kv, level};
+use holdfast_ledger::{Kv, level, query};
 use holdfast_mail::BodyRef;
 use holdfast_storage::Store;
 use holdfast_system::simulated::mix;
@@ -137,6 +137,33 @@ fn nodes_change_nothing_until_all_members_are_there_and_keep_no_old_entry_afterw
         );
     }
     simulation.works_with(&bodies);
+}
+
+#[test]
+fn a_node_whose_applied_entries_the_others_lack_keeps_its_data() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 2);
+    let [whole, back, away] = simulation.roles(&template);
+    simulation.until(1_000, |_| false);
+    let image = simulation.disk_image(back);
+    simulation.power_off(away);
+    let bodies = [(); 10].map(|()| simulation.offer(whole, 1_000).unwrap());
+    simulation.make_old(whole);
+    simulation.power_off(back);
+    simulation.replace_disk(back, &image);
+    simulation.power_on(back);
+    simulation.power_on(away);
+    assert!(simulation.until(5_000, |it| it.replica(back).is_some()));
+    for _ in 0..30 {
+        simulation.offer(back, 1_000).unwrap();
+    }
+    simulation.power_on(whole);
+    assert!(!simulation.until(10_000, |it| it.replica(whole).is_some()));
+    simulation.power_off(whole);
+    let view = simulation.stopped_store(whole).view();
+    assert!(query::envelope(&view, bodies[0].id).unwrap().is_some());
+    drop(view);
+    simulation.end();
 }
 
 /// Its log has an acknowledged message that the running member lacks.
