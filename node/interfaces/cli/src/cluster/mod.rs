@@ -425,8 +425,7 @@ mod tests {
             ..StatusReply::default()
         };
         let trial = Progress {
-            step: "dry run: nothing was changed. Without this node, the cluster can lose 1 node"
-                .into(),
+            consequence: Some("Without this node, the cluster can lose 1 node".into()),
             ..Progress::default()
         };
         assert_eq!(
