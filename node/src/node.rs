@@ -147,7 +147,10 @@ impl Node {
         if let Some(stores) = stores {
             holdfast_system::select! {
                 converted = self.await_conversion(&stores) => converted?,
-                () = self.stop.cancelled() => return Ok(()),
+                () = self.stop.cancelled() => {
+                    tracing::info!("stopped before the conversion has ended");
+                    return Ok(());
+                }
             }
             let ready = self.prerequisites(ClientSettings::read_with_fallback)?;
             member = Some(self.start_member(stores, None, ready).await?);

@@ -33,7 +33,7 @@ pub(crate) fn status_with(code: Code, error: &Error) -> Status {
         exists: error.kind == Kind::Exists && !is_ordered
             || error.reason == Some(Refusal::TargetExists),
         not_fetched: error.kind == Kind::NotFetched,
-        starting: error.fix == Some(Fix::AwaitStart),
+        starting: matches!(error.fix, Some(Fix::AwaitStart | Fix::AwaitConversion)),
         stands_alone: missing.is_some()
             || error.reason == Some(Refusal::UnknownTarget)
             || error.fix == Some(Fix::NotNeeded),

@@ -160,7 +160,7 @@ impl Call {
             }
             NodeState::Converting(why) => {
                 let why = format!("this node defers mail: {why}");
-                Err(Error::unavailable(why).with(Fix::AwaitStart))
+                Err(Error::unavailable(why).with(Fix::AwaitConversion))
             }
             NodeState::NoCluster => Ok(None),
             NodeState::Missing(missing) => {

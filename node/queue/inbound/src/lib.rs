@@ -339,7 +339,8 @@ fn rejection(subject: u16, detail: u16, text: &str) -> Vec<u8> {
 /// The greeting of a node that belongs to no cluster. Without a greeting, a client would wait for five minutes (RFC
 /// 5321 section 4.5.3.2.1) before it tries the next mail exchanger.
 pub fn not_in_service() -> Vec<u8> {
-    let text = "this server is not in service yet; the other mail exchangers take your mail";
+    let text =
+        "this server is not in service yet; please try another mail exchanger, or try again later";
     rejection(3, 2, text)
 }
 

@@ -64,6 +64,8 @@ pub enum Fix {
     CancelOrder(Domain),
     /// Wait until the node has opened its data.
     AwaitStart,
+    /// Upgrade the members that the node waits for.
+    AwaitConversion,
     /// Nothing is left to do, and `why` says so in a whole sentence.
     NotNeeded,
 }

@@ -24,6 +24,9 @@ impl Error {
             }
             (Some(Fix::Advice(fix) | Fix::Operator(fix)), _) => fix,
             (Some(Fix::AwaitStart), _) => "check whether it has continued: holdfast status",
+            (Some(Fix::AwaitConversion), _) => {
+                "install this release on all nodes, and start them; the upgrade guide has more under \"From older releases\""
+            }
             (Some(Fix::RepeatToFinish), _) => "run the same command again",
             (Some(Fix::ExpireNow), _) => "if that mail should expire, add --expire-now",
             (Some(Fix::CancelOrder(name)), _) => &format!(

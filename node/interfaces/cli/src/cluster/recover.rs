@@ -329,7 +329,8 @@ fn missing(merged: &Merged) -> String {
         (true, true) => "Missing: nothing that the cluster had agreed on.".to_owned(),
         (true, false) => format!(
             "Missing: nothing that the cluster had agreed on, because this data is from a majority of the nodes. Do you \
-             need a new cluster? A majority works again when its nodes are started. There is no data from {absent}."
+             need a new cluster? A majority works again when its nodes are started, unless they wait for a conversion. \
+             There is no data from {absent}."
         ),
         (false, true) => "May be missing: what the cluster agreed on after this entry. It is not known whether a \
                           majority had more."

@@ -139,7 +139,7 @@ impl WaitingNode<'_> {
                     },
                     ConversionStep::WaitFor(behind) => report(format!(
                         "its data is of an older release, and {} runs with a state that is behind it. If that \
-                         member finds no quorum, run `holdfast cluster recover`",
+                         member finds no quorum, create a new cluster with `holdfast cluster recover start`",
                         members[&behind].name
                     )),
                     ConversionStep::Wait => report(reason_to_wait(own, &members, &answers)),
@@ -221,13 +221,13 @@ fn reason_to_wait(
     } else if own.stage() == ConversionStage::Old {
         format!(
             "the data is of an older release, and is converted when all members run this one; it waits for {absent}. \
-             The data is unchanged, so the older release can run again. If a member is lost, remove it with that \
-             release, or run `holdfast cluster recover`"
+             This node's data is unchanged, so the older release can run here again. If a member is lost, remove it \
+             with that release"
         )
     } else {
         format!(
             "the data of an older release is converted, and is used when all members have it; it waits for {absent}. \
-             If a member is lost, run `holdfast cluster recover`"
+             If a member is lost, create a new cluster with `holdfast cluster recover start`"
         )
     }
 }
