@@ -69,7 +69,7 @@ impl Message {
         })
     }
 
-    /// Whether the message may go to its primary without the risk of a second copy. If so, equal messages
+    /// Whether the message may go to its primary without the risk of a duplicate. If so, equal messages
     /// wait for it from now on, and this node's state has all mail that was accepted before.
     pub fn begin_pass(&mut self) -> BoxFuture<'_, bool> {
         Box::pin(async move {

@@ -18,7 +18,7 @@ pub(crate) mod receive {
     }
 }
 
-/// A route that takes mail for hosts below the domain has a verb of its own.
+/// A route that accepts mail for hosts below the domain has a verb of its own.
 pub(crate) mod set_route {
     use holdfast_mail::Domain;
     use holdfast_proto::ledger as proto;
