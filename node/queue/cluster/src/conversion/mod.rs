@@ -51,6 +51,9 @@ use service::ConversionService;
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
+/// The pause after a failed copy. The cause may last, and each attempt transfers the whole state.
+const COPY_AGAIN_AFTER: Duration = Duration::from_secs(10);
+
 /// How long a member may take to say how far it is.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -131,11 +134,14 @@ impl WaitingNode<'_> {
                     }
                     ConversionStep::CopyFrom(source) => match self.copy_from(source).await {
                         Ok(()) => break,
-                        Err(error) => report(format!(
-                            "its data is of an older release, and the copy of {}'s state has failed: {}",
-                            members[&source].name,
-                            error.message()
-                        )),
+                        Err(error) => {
+                            report(format!(
+                                "its data is of an older release, and the copy of {}'s state has failed: {}",
+                                members[&source].name,
+                                error.message()
+                            ));
+                            sleep(COPY_AGAIN_AFTER).await;
+                        }
                     },
                     ConversionStep::WaitFor(behind) => report(format!(
                         "its data is of an older release, and {} runs with a state that is behind it. If that \
