@@ -4,7 +4,7 @@
 //! | file | |
 //! |---|---|
 //! | `probe.rs` | probes each connection to each other member |
-//! | `warm_up.rs` | opens the windows of a new connection with growing probes |
+//! | `warm_up.rs` | opens the windows of a new or slowed connection with growing probes |
 //! | `new_connections.rs` | tests each minute whether a new connection can still be opened |
 //! | `link.rs` | diagnoses one link from its unanswered probes |
 //! | `rows.rs` | each node's results are its *row*; the probes carry the rows to all nodes |

@@ -3,10 +3,13 @@
 //! TCP begins with ten segments a round trip, and doubles that. So 3 MB need eight round trips on a new connection, and
 //! less than two on one that has carried as much before. BBR remembers that through any pause. Other algorithms
 //! forget it within a second, so their connections are not warmed up.
+//!
+//! Packet loss or a large transfer can shrink the window again. The connection then asks for another warm-up
+//! (`net/src/between_nodes/bbr_restart.rs`).
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::Instant;
 
 use super::probe;
 use crate::Replica;
@@ -28,20 +31,25 @@ const ROUND_TRIPS_MAX: u32 = 3;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// The pause after a warm-up. It limits the traffic of a link whose connections break again and again.
+/// After a warm-up, a new connection waits so long for its own. That limits the traffic of a link whose connections
+/// break again and again.
 const PAUSE: Duration = Duration::from_secs(300);
 
 pub(super) async fn run(replica: &Replica, node: u64) {
     let connections = LAST_BYTES.map(|(purpose, last_bytes)| async move {
+        let mut pause_ends = Instant::now();
         loop {
             replica.0.check_timer.tick_every(CHECK_EVERY).await;
-            if let Some(round_trip) = replica.0.placement.round_trip(node)
-                && (replica.0.peers.statistics(node, purpose)).take_new_bbr_connection()
-            {
+            let Some(round_trip) = replica.0.placement.round_trip(node) else {
+                continue;
+            };
+            let statistics = replica.0.peers.statistics(node, purpose);
+            let is_new = Instant::now() >= pause_ends && statistics.take_new_bbr_connection();
+            if statistics.take_shrunk_window() || is_new {
                 let limit = ROUND_TRIPS_MAX * round_trip;
                 let send = |bytes| probe::send_padded(replica, node, purpose, bytes, limit);
                 send_growing_probes(last_bytes, send).await;
-                sleep(PAUSE).await;
+                pause_ends = Instant::now() + PAUSE;
             }
         }
     });

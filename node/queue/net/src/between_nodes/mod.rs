@@ -1,5 +1,6 @@
 //! TCP between nodes. Their lines are long, lose packets, and may pass a tunnel.
 
+mod bbr_restart;
 pub(crate) mod race;
 pub(crate) mod small_packets;
 mod statistics;
@@ -22,6 +23,24 @@ pub(crate) fn use_bbr(stream: &TcpStream) -> bool {
     chosen.is_ok()
 }
 
+fn has_bbr(stream: &TcpStream) -> bool {
+    let name = SockRef::from(stream).tcp_congestion();
+    name.is_ok_and(|name| name.split(|byte| *byte == 0).next() == Some(b"bbr"))
+}
+
+/// Returns BBR to its start-up phase. The kernel does that only when the algorithm changes. Every kernel has Reno, and
+/// lets a process without privileges choose it, unless `net.ipv4.tcp_allowed_congestion_control` was set without it.
+fn restart_bbr(stream: &TcpStream) {
+    let socket = SockRef::from(stream);
+    let left = socket.set_tcp_congestion(b"reno");
+    match left.and_then(|()| socket.set_tcp_congestion(b"bbr")) {
+        Ok(()) => tracing::debug!("BBR was restarted on a connection that had become slow"),
+        Err(error) => tracing::warn!(
+            "a slow connection cannot restart BBR: {error}; add reno and bbr to net.ipv4.tcp_allowed_congestion_control"
+        ),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -39,5 +58,11 @@ mod tests {
         let expected: &[u8] = if use_bbr(&ours) { b"bbr" } else { b"reno" };
         assert!(algorithm(&ours).starts_with(expected));
         assert!(algorithm(&theirs).starts_with(b"reno"));
+        assert_eq!(has_bbr(&ours), expected == b"bbr");
+        assert!(!has_bbr(&theirs));
+        if has_bbr(&ours) {
+            restart_bbr(&ours);
+            assert!(has_bbr(&ours));
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! What is known of the connections of one channel: how many segments were lost, whether a connection is new, and why
-//! none could be opened.
+//! What is known of the connections of one channel: how many segments were lost, whether a connection needs a
+//! warm-up, and why none could be opened.
 
 use std::io;
 use std::ops::Add;
@@ -12,6 +12,9 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
+
+use super::bbr_restart::{BbrAction, BbrHistory, SenderReading};
+use super::{has_bbr, restart_bbr};
 
 /// Segments count for the period in which they were sent, and for the next one.
 const PERIOD: Duration = Duration::from_secs(300);
@@ -72,6 +75,7 @@ struct State {
     this_period: Segments,
     last_period: Segments,
     has_new_bbr_connection: bool,
+    has_shrunk_window: bool,
     connect_failure: Option<String>,
 }
 
@@ -90,6 +94,11 @@ impl Statistics {
 
     pub(crate) fn note_new_bbr_connection(&self) {
         self.0.lock().has_new_bbr_connection = true;
+    }
+
+    /// Whether a connection has asked for another warm-up since the last call. It keeps its own pauses between these.
+    pub fn take_shrunk_window(&self) -> bool {
+        std::mem::take(&mut self.0.lock().has_shrunk_window)
     }
 
     /// Why the last attempt to open a connection has failed, if it has.
@@ -123,17 +132,19 @@ impl State {
     }
 }
 
-/// A connection that counts its segments in [`Statistics`].
+/// A connection that counts its segments in [`Statistics`], and restarts its BBR when that has become slow.
 pub(crate) struct Counted {
     stream: TcpStream,
     statistics: Statistics,
     counted: kernel::Counters,
     next_read: Instant,
+    bbr: Option<BbrHistory>,
 }
 
 impl Counted {
     pub(crate) fn new(stream: TcpStream, statistics: Statistics) -> Self {
         Self {
+            bbr: has_bbr(&stream).then(|| BbrHistory::new(Instant::now())),
             stream,
             statistics,
             counted: kernel::Counters::default(),
@@ -147,14 +158,32 @@ impl Counted {
             return;
         }
         self.next_read = now + READ_EVERY;
-        if let Some(counters) = kernel::counters(&self.stream) {
-            let before = std::mem::replace(&mut self.counted, counters);
-            self.statistics.count(Segments {
-                sent: counters.sent.wrapping_sub(before.sent).into(),
-                sent_again: counters.sent_again.wrapping_sub(before.sent_again).into(),
-                duplicates: counters.duplicates.wrapping_sub(before.duplicates).into(),
-            });
+        while let Some(reading) = self.count()
+            && let Some(action) = self.bbr.as_mut().and_then(|bbr| bbr.decide(reading, now))
+        {
+            match action {
+                BbrAction::Restart => restart_bbr(&self.stream),
+                BbrAction::WarmUp => self.statistics.0.lock().has_shrunk_window = true,
+            }
         }
+    }
+
+    fn count(&mut self) -> Option<SenderReading> {
+        let counters = kernel::counters(&self.stream)?;
+        let before = std::mem::replace(&mut self.counted, counters);
+        let segments = Segments {
+            sent: counters.sent.wrapping_sub(before.sent).into(),
+            sent_again: counters.sent_again.wrapping_sub(before.sent_again).into(),
+            duplicates: counters.duplicates.wrapping_sub(before.duplicates).into(),
+        };
+        self.statistics.count(segments);
+        Some(SenderReading {
+            pacing_rate: counters.pacing_rate,
+            window: counters.window,
+            round_trip: Duration::from_micros(counters.round_trip_micros.into()),
+            sent_bytes: segments.sent * u64::from(counters.segment_bytes),
+            has_lost: segments.sent_again > segments.duplicates,
+        })
     }
 }
 
@@ -216,25 +245,38 @@ mod kernel {
         libc::TCP_INFO,
         [u32; 55]
     );
+    const SND_MSS: usize = 4;
+    const SND_CWND: usize = 20;
     const TOTAL_RETRANS: usize = 25;
+    const PACING_RATE: usize = 26;
+    const MIN_RTT: usize = 37;
     const DATA_SEGS_OUT: usize = 39;
     const DSACK_DUPS: usize = 54;
 
-    /// Since the connection has opened. They wrap around.
+    /// The numbers of segments count from the connection's opening, and wrap around.
     #[derive(Clone, Copy, Default)]
     pub(super) struct Counters {
         pub(super) sent: u32,
         pub(super) sent_again: u32,
         pub(super) duplicates: u32,
+        pub(super) segment_bytes: u32,
+        pub(super) window: u32,
+        pub(super) pacing_rate: u64,
+        pub(super) round_trip_micros: u32,
     }
 
     pub(super) fn counters(stream: &TcpStream) -> Option<Counters> {
         static IS_SHORT: AtomicBool = AtomicBool::new(false);
         let info = read(stream, TcpInfo, &IS_SHORT)?;
+        let pacing_rate = [info[PACING_RATE], info[PACING_RATE + 1]].map(u32::to_ne_bytes);
         Some(Counters {
             sent: info[DATA_SEGS_OUT],
             sent_again: info[TOTAL_RETRANS],
             duplicates: info[DSACK_DUPS],
+            segment_bytes: info[SND_MSS],
+            window: info[SND_CWND],
+            pacing_rate: u64::from_ne_bytes(pacing_rate.as_flattened().try_into().ok()?),
+            round_trip_micros: info[MIN_RTT],
         })
     }
 
