@@ -9,7 +9,9 @@ use std::collections::btree_map::Entry;
 
 use crate::{KvError, KvRead, Part, Row, tables};
 
-/// The rows of one table that are read ahead for a page. The store answers for the rest.
+/// The rows of one table that are read ahead for each domain of a page, and for the whole page. The store answers for
+/// the rest. So a node with one domain does not read a long queue to find its oldest row.
+const ROWS_PER_DOMAIN: usize = 4;
 const ROWS_MAX: usize = 1024;
 
 /// Reads ahead for the page of domains that was last listed through it. It changes the result of no read.
@@ -23,6 +25,7 @@ pub struct ReadAhead<'a> {
 struct Page {
     from: Vec<u8>,
     before: Vec<u8>,
+    rows_max: usize,
     tables: BTreeMap<u8, Loaded>,
 }
 
@@ -56,7 +59,7 @@ impl<'a> ReadAhead<'a> {
             Entry::Vacant(missing) => {
                 let [from, before] =
                     [&page.from, &page.before].map(|it| [&[*table], &it[..]].concat());
-                let Part { rows, is_all } = self.kv.scan_part(&from, &before, ROWS_MAX)?;
+                let Part { rows, is_all } = self.kv.scan_part(&from, &before, page.rows_max)?;
                 let before = match rows.last() {
                     Some((last, _)) if !is_all => tables::after(last.clone()),
                     _ => before,
@@ -74,6 +77,7 @@ impl Page {
         Some(Self {
             from: first.get(1..)?.to_vec(),
             before: before.get(1..)?.to_vec(),
+            rows_max: (ROWS_PER_DOMAIN * rows.len()).min(ROWS_MAX),
             tables: BTreeMap::from([(
                 *first.first()?,
                 Loaded {
@@ -134,6 +138,8 @@ impl KvRead for ReadAhead<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
     use crate::{BATCH_BYTES, Kv, MemoryKv};
 
@@ -159,6 +165,69 @@ mod tests {
         kv
     }
 
+    /// Counts the reads that reach the store, and the rows that they return.
+    struct CountingKv {
+        kv: MemoryKv,
+        reads_and_rows: Cell<(usize, usize)>,
+    }
+
+    impl CountingKv {
+        fn count(&self, new_rows: usize) {
+            (self.reads_and_rows).update(|(reads, rows)| (reads + 1, rows + new_rows));
+        }
+    }
+
+    impl KvRead for CountingKv {
+        fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+            self.kv
+                .get(key)
+                .inspect(|row| self.count(usize::from(row.is_some())))
+        }
+
+        fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
+            self.kv
+                .scan(prefix, from, limit)
+                .inspect(|rows| self.count(rows.len()))
+        }
+
+        fn scan_part(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Part, KvError> {
+            self.kv
+                .scan_part(from, before, limit)
+                .inspect(|part| self.count(part.rows.len()))
+        }
+    }
+
+    #[test]
+    fn the_oldest_rows_of_a_page_cost_in_proportion_to_its_domains_however_long_the_queues_are() {
+        for (domains, queued, reads_and_rows) in [
+            (1, 2000_u16, (1, 4)),
+            (3, 2000, (3, 14)),
+            (256, 3, (1, 768)),
+        ] {
+            let names = Vec::from_iter((0..domains).map(|number| format!("{number:03}")));
+            let mut kv = MemoryKv::new();
+            for name in &names {
+                kv.put(&key(tables::DOMAINS[0], name, &[]), b"domain");
+                (0..queued).for_each(|seq| kv.put(&key(2, name, &seq.to_be_bytes()), b"row"));
+            }
+            let store = CountingKv {
+                kv,
+                reads_and_rows: Cell::default(),
+            };
+            let ahead = ReadAhead::new(&store);
+            ahead.scan(tables::DOMAINS, &[], 256).unwrap();
+            store.reads_and_rows.take();
+            for name in &names {
+                assert_eq!(ahead.scan(&key(2, name, &[]), &[], 1).unwrap().len(), 1);
+            }
+            assert_eq!(
+                store.reads_and_rows.get(),
+                reads_and_rows,
+                "{domains} domains"
+            );
+        }
+    }
+
     #[test]
     fn each_read_has_the_result_of_the_store_whichever_page_was_listed() {
         let kv = state();
@@ -172,12 +241,22 @@ mod tests {
                 .flat_map(|table| NAMES.map(|name| (table, name)))
             {
                 let prefix = key(table, name, &[]);
-                for start in [&[][..], &[1, 167], &[1, 168], &[9]].map(|it| key(table, name, it)) {
+                // The rows that are read ahead end after 4, 12 or 16.
+                let starts = [
+                    &[][..],
+                    &[0, 3],
+                    &[0, 4],
+                    &[0, 11],
+                    &[0, 12],
+                    &[0, 16],
+                    &[9],
+                ];
+                for start in starts.map(|it| key(table, name, it)) {
                     assert!(ahead.get(&start) == kv.get(&start), "{first}: {start:?}");
                     // A scan of the whole table of domains would begin another page.
                     let prefixes = [&prefix[..], &prefix[..1], &prefix[..2]].into_iter();
                     for prefix in prefixes.filter(|it| *it != tables::DOMAINS) {
-                        for limit in [0, 1, 300, usize::MAX] {
+                        for limit in [0, 1, 4, 300, usize::MAX] {
                             let scan = |kv: &dyn KvRead| kv.scan(prefix, &start, limit);
                             assert!(scan(&ahead) == scan(&kv), "{first}: {prefix:?} {start:?}");
                         }
