@@ -17,8 +17,10 @@ mod wire;
 mod world;
 
 pub use alone::{ALONE_VARIABLE, BESIDE_VARIABLE, MUST_BE_ALONE, be_alone, is_alone, within};
+pub use machine::data_files::{allocated_body_bytes, files_with, segment_files};
 pub use machine::disk::{Disk, Quota};
-pub use machine::faulty_disk::{Calls, FaultyDisk, Lapse};
+pub use machine::faulty_disk::{Calls, FaultyDisk, Lapse, Quirk};
+pub use machine::file_system::{FileSystem, used_bytes};
 pub use machine::loss::Loss;
 pub use machine::memory::Memory;
 pub use machine::rented::{RentedAddresses, run_outside};

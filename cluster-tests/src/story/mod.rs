@@ -32,7 +32,7 @@ pub use lasting_issuer::LastingIssuer;
 pub use line::{Lent, cut};
 pub use mailbox::{Call, Mailbox, Received, unquoted};
 pub use misbehaving_primary::{Arrival, MISTREATED, MisbehavingPrimary};
-pub use post::{Answer, offer, send, send_over, send_to_all};
+pub use post::{Answer, offer, send, send_over, send_text, send_to_all};
 pub use programs::debian::{Delivered, cache, curl, need_programs};
 pub use programs::directory::Directory;
 pub use programs::exim::Exim;

@@ -5,6 +5,8 @@ use std::net::{SocketAddr, TcpStream};
 
 use crate::harness::PATIENCE;
 
+const GREETING: &str = "Hello.\r\n";
+
 /// The last reply of a session: to the final dot, or an earlier refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
@@ -20,16 +22,22 @@ pub fn send(address: SocketAddr, from: &str, to: &str, subject: &str) -> Answer 
 
 /// Sends one message over an open connection.
 pub fn send_over(stream: &TcpStream, from: &str, to: &str, subject: &str) -> Answer {
-    converse(stream, from, &[to], subject)
+    converse(stream, from, &[to], subject, GREETING)
 }
 
 /// Sends one message to several recipients. Its header names only the first one.
 pub fn send_to_all(address: SocketAddr, from: &str, to: &[&str], subject: &str) -> Answer {
     let stream = TcpStream::connect(address).expect("a node listens");
-    converse(&stream, from, to, subject)
+    converse(&stream, from, to, subject, GREETING)
 }
 
-fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str) -> Answer {
+/// Sends one message with this text. Each line ends with CRLF, and none begins with a dot.
+pub fn send_text(address: SocketAddr, from: &str, to: &str, text: &str) -> Answer {
+    let stream = TcpStream::connect(address).expect("a node listens");
+    converse(&stream, from, &[to], "A text", text)
+}
+
+fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str, text: &str) -> Answer {
     stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     let mut lines = BufReader::new(stream);
     let mut hear = || hear(&mut lines);
@@ -58,7 +66,7 @@ fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str) -> Answe
     }
     let to = to[0];
     say(&format!(
-        "From: <{from}>\r\nTo: <{to}>\r\nSubject: {subject}\r\n\r\nHello.\r\n.\r\n"
+        "From: <{from}>\r\nTo: <{to}>\r\nSubject: {subject}\r\n\r\n{text}.\r\n"
     ));
     let answer = hear();
     say("QUIT\r\n");

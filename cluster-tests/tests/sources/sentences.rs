@@ -23,7 +23,6 @@ const FOREIGN: &[&str] = &[
     "missing field ",
     "unknown variant ",
     "unknown field ",
-    "blob_file_number: ",
     // Answers of servers, and syntax.
     "Fatal error",
     " spf ",

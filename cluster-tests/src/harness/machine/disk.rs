@@ -3,6 +3,9 @@
 //! The power cut is `FS_IOC_SHUTDOWN` without a flush of the journal. After it, synced data is there and other data
 //! is lost, as in the kernel's real page cache. Slow disks leave more than that: a file's new length and some of
 //! its last pages. The other pages read as zeros.
+//!
+//! A write with `O_DIRECT` is at the disk at once, and only the file's new length waits for the journal. So the sync
+//! of any other file makes it durable. A test that looks for a missing sync needs `Quirk::CachesDirectWrites`.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use super::file_system::{FileSystem, df};
 use crate::harness::world::{attempt, must};
 use crate::random::Random;
 
@@ -32,8 +36,6 @@ const PAGE_BYTES: u64 = 4096;
 /// The folder of files that fill a disk.
 const BALLAST: &str = "ballast";
 const BALLAST_PIECES_MAX: u32 = 100;
-/// Much larger than any quota on it.
-const QUOTA_DISK_BYTES: u64 = 2 << 30;
 /// A disk counts as full if this much space or less is left beyond the requested rest, because the file system
 /// needs some space itself.
 const BALLAST_ROUGHLY: u64 = 1 << 20;
@@ -181,16 +183,7 @@ impl Disk {
 
     /// The free space, bytes.
     pub fn free(&self) -> u64 {
-        let said = std::process::Command::new("df")
-            .args(["--output=avail", "--block-size=1"])
-            .arg(&self.at)
-            .output()
-            .expect("df runs");
-        String::from_utf8_lossy(&said.stdout)
-            .lines()
-            .nth(1)
-            .and_then(|free| free.trim().parse().ok())
-            .expect("df says how much room there is")
+        df("avail", &self.at)
     }
 
     /// Limits the disk to a few operations a second.
@@ -263,27 +256,7 @@ impl Quota {
     /// Moves the contents of `folder` to a new file system in the file `image`, with a quota of `bytes`. No process
     /// may have open files in the folder.
     pub fn over(folder: &Path, image: &Path, bytes: u64) -> Self {
-        File::create(image)
-            .and_then(|file| file.set_len(QUOTA_DISK_BYTES))
-            .expect("a disk's file");
-        must("mkfs.btrfs", &["-q".as_ref(), image.as_os_str()]);
-        let new = image.with_extension("new");
-        fs::create_dir_all(&new).expect("a folder");
-        must(
-            "mount",
-            &[
-                "-o".as_ref(),
-                "loop".as_ref(),
-                image.as_os_str(),
-                new.as_os_str(),
-            ],
-        );
-        let all = folder.join(".");
-        must("cp", &["-a".as_ref(), all.as_os_str(), new.as_os_str()]);
-        must(
-            "mount",
-            &["--move".as_ref(), new.as_os_str(), folder.as_os_str()],
-        );
+        FileSystem::Btrfs.take_over(folder, image);
         // Later the node may have left too little even for an empty file.
         File::create(folder.join(BALLAST)).expect("a file for ballast");
         let quota = Self {

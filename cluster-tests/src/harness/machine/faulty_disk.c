@@ -8,22 +8,61 @@
  * of a slow call, or `hang`: then calls do not return while the file WORD exists. Otherwise
  * WORD is the file for the report. sync_file_range is not counted: it makes nothing durable, so its
  * errors may be ignored. If the file WORD exists, there is no second fault after a restart in the same process.
+ *
+ * The variable FAULTY_DISK_QUIRK changes the file system. With `cached`, O_DIRECT has no effect. With `plain`,
+ * O_DIRECT and fallocate are refused.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 static char calls[16], what[16], directory[PATH_MAX], word[PATH_MAX];
 static long nth;
 static atomic_long count;
+
+#define LOAD(field) BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, field))
+#define SKIP_UNLESS(test, value, steps) BPF_JUMP(BPF_JMP | (test) | BPF_K, value, 0, steps)
+#define ANSWER(answer) BPF_STMT(BPF_RET | BPF_K, answer)
+
+/* A node sets O_DIRECT with fcntl. It makes that call and fallocate without the C library, so a filter in the kernel
+ * has to answer them. With the error 0, a call succeeds and does nothing. */
+__attribute__((constructor)) static void read_quirk(void) {
+    const char *quirk = getenv("FAULTY_DISK_QUIRK");
+    if (!quirk)
+        return;
+    int is_plain = strcmp(quirk, "plain") == 0;
+    struct sock_filter steps[] = {
+        LOAD(nr),
+        SKIP_UNLESS(BPF_JEQ, SYS_fallocate, 1),
+        ANSWER(is_plain ? SECCOMP_RET_ERRNO | EOPNOTSUPP : SECCOMP_RET_ALLOW),
+        SKIP_UNLESS(BPF_JEQ, SYS_fcntl, 5),
+        LOAD(args[1]),
+        SKIP_UNLESS(BPF_JEQ, F_SETFL, 3),
+        LOAD(args[2]),
+        SKIP_UNLESS(BPF_JSET, O_DIRECT, 1),
+        ANSWER(SECCOMP_RET_ERRNO | (is_plain ? EINVAL : 0)),
+        ANSWER(SECCOMP_RET_ALLOW),
+    };
+    struct sock_fprog filter = {sizeof steps / sizeof *steps, steps};
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 ||
+        prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) != 0) {
+        perror("the quirk cannot be set");
+        abort();
+    }
+}
 
 __attribute__((constructor)) static void read_order(void) {
     const char *order = getenv("FAULTY_DISK");

@@ -1,5 +1,5 @@
 //! A library between a node and its disk. It lets one call fail, or many calls be slow, from a chosen call on. A
-//! disk that fails completely cannot test that.
+//! disk that fails completely cannot test that. It also plays file systems without `O_DIRECT` or holes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use crate::harness::world::must;
 
 const SOURCE: &str = include_str!("faulty_disk.c");
 const ORDER_VARIABLE: &str = "FAULTY_DISK";
+const QUIRK_VARIABLE: &str = "FAULTY_DISK_QUIRK";
 
 /// The calls of the node that are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +31,15 @@ pub enum Lapse {
     Slow(Duration),
     /// No call returns between [`FaultyDisk::hang`] and [`FaultyDisk::go_on`].
     Hang,
+}
+
+/// How the file system differs from the real one, for all files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quirk {
+    /// `O_DIRECT` has no effect. So a power cut takes what was not synced, as from a disk with a write cache.
+    CachesDirectWrites,
+    /// It refuses `O_DIRECT` and `fallocate`, and so cannot punch holes.
+    Plain,
 }
 
 /// The library, and the file in which it reports what it did.
@@ -82,8 +92,20 @@ impl FaultyDisk {
         };
         let (folder, word) = (folder.display(), self.word.display());
         let order = format!("{calls} {nth} {lapse} {folder} {word}");
-        let library = self.library.display().to_string();
-        [("LD_PRELOAD", library), (ORDER_VARIABLE, order)]
+        [self.preload(), (ORDER_VARIABLE, order)]
+    }
+
+    /// The environment for a process whose file system has this quirk. It can be joined with [`Self::environment`].
+    pub fn environment_with(&self, quirk: Quirk) -> [(&'static str, String); 2] {
+        let name = match quirk {
+            Quirk::CachesDirectWrites => "cached",
+            Quirk::Plain => "plain",
+        };
+        [self.preload(), (QUIRK_VARIABLE, name.to_owned())]
+    }
+
+    fn preload(&self) -> (&'static str, String) {
+        ("LD_PRELOAD", self.library.display().to_string())
     }
 
     pub fn hang(&self) {
@@ -143,6 +165,33 @@ mod tests {
         ] {
             let found = write(at, calls, nth, Lapse::Broken);
             assert_eq!(found, (String::new(), "123".to_owned(), None));
+        }
+    }
+
+    /// A program that asks for `O_DIRECT` as a node does, and prints the answer and the effect.
+    const DIRECT: &str = "use Fcntl; open(F, '>', $ARGV[0]); print fcntl(F, F_SETFL, O_DIRECT) ? 'taken' : $!; \
+        print fcntl(F, F_GETFL, 0) & O_DIRECT ? ', direct' : ', cached'";
+
+    #[test]
+    fn a_quirk_keeps_writes_in_the_cache_and_a_plain_file_system_has_no_holes() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = FaultyDisk::new(folder.path());
+        let file = folder.path().join("file");
+        for (quirk, expected, has_holes) in [
+            (Quirk::CachesDirectWrites, "taken, cached", true),
+            (Quirk::Plain, "Invalid argument, cached", false),
+        ] {
+            let run = |program, options: &[&str]| {
+                let mut command = Command::new(program);
+                command.args(options).arg(&file);
+                command.envs(disk.environment_with(quirk)).output().unwrap()
+            };
+            assert_eq!(
+                String::from_utf8_lossy(&run("perl", &["-e", DIRECT]).stdout),
+                expected
+            );
+            let punched = run("fallocate", &["--punch-hole", "--length=4096"]);
+            assert_eq!(punched.status.success(), has_holes, "{punched:?}");
         }
     }
 

@@ -1,66 +1,59 @@
 //! A node's body store loses data while the node is stopped, and the nodes' bodies are compared.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::fs::{self, File};
+use std::path::Path;
 
 use serde_json::Value;
 
+use super::data_files::segment_files;
 use crate::harness::run::Run;
 use crate::history::{Event, Fault};
 
+const PAGE_BYTES: u64 = 4096;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// All but the first page of the newest write-ahead log reads as zeros.
-    LogEndsInZeros,
-    /// The second half of that log is gone.
-    LogIsCut,
-    LogIsGone,
-    /// The same for the newest file with bodies.
-    BlobsAreCut,
-    BlobsAreGone,
-    /// The newest file with their keys.
-    TableIsGone,
+    /// All but the first page of the newest segment reads as zeros.
+    SegmentEndsInZeros,
+    /// The second half of that segment is gone.
+    SegmentIsCut,
+    /// That segment is gone. Each start begins a new one.
+    SegmentIsGone,
+    AllSegmentsAreGone,
 }
 
 impl Loss {
-    pub const ALL: [Self; 6] = [
-        Self::LogEndsInZeros,
-        Self::LogIsCut,
-        Self::LogIsGone,
-        Self::BlobsAreCut,
-        Self::BlobsAreGone,
-        Self::TableIsGone,
+    pub const ALL: [Self; 4] = [
+        Self::SegmentEndsInZeros,
+        Self::SegmentIsCut,
+        Self::SegmentIsGone,
+        Self::AllSegmentsAreGone,
     ];
 
-    /// Returns whether the node has such a file.
+    /// Returns whether the node has a segment.
     pub fn strike(self, data_dir: &Path) -> bool {
-        let extension = match self {
-            Self::LogEndsInZeros | Self::LogIsCut | Self::LogIsGone => "log",
-            Self::BlobsAreCut | Self::BlobsAreGone => "blob",
-            Self::TableIsGone => "sst",
-        };
-        let files = fs::read_dir(data_dir.join("bodies")).expect("a body store");
-        let files = files.flatten().map(|file| file.path());
-        let is_one = |file: &PathBuf| file.extension().is_some_and(|it| it == extension);
-        let Some(file) = files.filter(is_one).max() else {
+        let segments = segment_files(data_dir);
+        let Some(newest) = segments.last() else {
             return false;
         };
-        let mut bytes = fs::read(&file).expect("a file");
-        match self {
-            Self::LogEndsInZeros => bytes.iter_mut().skip(4096).for_each(|byte| *byte = 0),
-            Self::LogIsCut | Self::BlobsAreCut => bytes.truncate(bytes.len() / 2),
-            Self::LogIsGone | Self::BlobsAreGone | Self::TableIsGone => {
-                fs::remove_file(&file).expect("a file removed");
-                return true;
+        let file = File::options().write(true).open(newest).expect("a file");
+        let length = file.metadata().expect("a file's length").len();
+        // None of these needs free space.
+        let struck = match self {
+            Self::SegmentEndsInZeros => {
+                file.set_len(PAGE_BYTES).and_then(|()| file.set_len(length))
             }
-        }
-        fs::write(&file, bytes).expect("a file changed");
+            Self::SegmentIsCut => file.set_len(length / 2),
+            Self::SegmentIsGone => fs::remove_file(newest),
+            Self::AllSegmentsAreGone => segments.iter().try_for_each(fs::remove_file),
+        };
+        struck.expect("a damaged body store");
         true
     }
 }
 
 impl Run {
-    /// Damages the body store of a node that was killed. Returns whether it has such a file.
+    /// Damages the body store of a node that was killed. Returns whether it has a segment.
     pub fn lose_bodies(&self, node: &str, loss: Loss) -> bool {
         let nodes = [node.to_owned()];
         self.began(Fault::BitRot, &nodes);

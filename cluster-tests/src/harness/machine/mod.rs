@@ -1,7 +1,9 @@
 //! A separate machine for each node: a namespace, a disk and a configuration.
 
+pub(crate) mod data_files;
 pub(crate) mod disk;
 pub(crate) mod faulty_disk;
+pub(crate) mod file_system;
 pub(crate) mod loss;
 pub(crate) mod memory;
 pub(crate) mod rented;
@@ -18,7 +20,7 @@ use super::sandbox::Node;
 use super::world::must;
 use disk::Disk;
 
-/// Enough space for the databases, the mail of a run, and the reserve of a node. The file is sparse, so it only
+/// Enough space for the database, the mail of a run, and the reserve of a node. The file is sparse, so it only
 /// uses what is written.
 pub const DISK_BYTES: u64 = 640 << 20;
 /// Below this, a node accepts no mail. The value is the one of `holdfast dev`.

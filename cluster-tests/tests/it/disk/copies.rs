@@ -17,11 +17,7 @@ fn one_node_after_the_other_loses_tails_and_files_of_its_bodies_and_all_mail_arr
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);
         let mut losses = Loss::ALL;
-        // The logs come first. The start after that makes the other files.
-        let (logs, files) = losses.split_at_mut(3);
-        let mut random = Random::new(run.seed);
-        random.shuffle(logs);
-        random.shuffle(files);
+        Random::new(run.seed).shuffle(&mut losses);
         run.send(2);
         run.wait_for_acknowledged(40);
         for (loss, node) in losses
@@ -29,21 +25,9 @@ fn one_node_after_the_other_loses_tails_and_files_of_its_bodies_and_all_mail_arr
             .zip(run.sandbox.names().into_iter().cycle())
         {
             run.kill(&node);
-            if !run.lose_bodies(&node, loss) {
-                run.restart(&node);
-                run.sandbox.wait_until_healthy();
-                run.kill(&node);
-                assert!(
-                    run.lose_bodies(&node, loss),
-                    "{node} has no file for {loss:?}"
-                );
-            }
+            assert!(run.lose_bodies(&node, loss), "{node} has no segment");
             run.restart(&node);
             run.compare_bodies();
-            let aside = run.sandbox.node(&node).data_dir.join("bodies.damaged");
-            wait_for("the damaged store to go", || {
-                (!aside.exists()).then_some(())
-            });
             run.wait_for_acknowledged(10);
         }
         run.stop_sending();
@@ -96,7 +80,7 @@ fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_
         sandbox.must("n1", &["domain", "set", DOMAIN, "--lifetime", "5d"]);
         sandbox.kill("n2");
         sandbox.kill("n1");
-        assert!(Loss::LogIsGone.strike(&sandbox.node("n1").data_dir));
+        assert!(Loss::SegmentIsGone.strike(&sandbox.node("n1").data_dir));
         sandbox.restart("n1");
         sandbox.restart("n3");
         let status = wait_for("two damaged messages", || {

@@ -1,18 +1,20 @@
 //! Disks become full, fail and slow down, and no acknowledged mail is lost.
 
+use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::books::{Content, Row, Sender, State};
 use holdfast_cluster_tests::harness::{
-    Behaviour, DISK_BYTES, DISK_FREE_MIN_BYTES, Quota, Run, Session, in_its_own_world, node_binary,
-    wait_for, wait_for_timer, wait_while_moving, within,
+    Behaviour, DISK_BYTES, DISK_FREE_MIN_BYTES, DOMAINS, Quota, Run, Session, Size,
+    allocated_body_bytes, in_its_own_world, node_binary, wait_for, wait_for_timer,
+    wait_while_moving, within,
 };
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::office::{Office, PASSING};
 use holdfast_cluster_tests::random::Random;
 
-use crate::{ALWAYS_TRIED, BODY_KEPT, test_time};
+use crate::{ALWAYS_TRIED, BODY_KEPT, is_soak, test_time};
 
 /// The time in which a node with a failed disk stops.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
@@ -139,56 +141,153 @@ fn delivered_copies_give_way_to_new_mail_and_mail_that_expired_unseen_stays() {
 
 #[test]
 #[ignore = "needs root"]
-fn mail_that_was_delivered_just_before_a_restart_leaves_a_full_disk() {
+fn a_full_cluster_accepts_again_after_a_third_of_its_mail_is_delivered() {
+    in_its_own_world(|| fill_and_deliver_a_third(Size::ORDINARY));
+}
+
+#[test]
+#[ignore = "only ops/soak runs it: it queues more than a gigabyte; needs root"]
+fn a_full_cluster_with_the_default_limit_accepts_again_after_a_third_of_its_mail() {
     in_its_own_world(|| {
-        let mut run = Run::on_machines(3, DISK_BYTES);
-        let names = run.sandbox.names();
-        let send = |run: &Run, size| {
-            let mut letter = run.load.letter();
-            letter.size = size;
-            wait_for("250 for new mail", || {
-                let session = Session::open("n1", run.sandbox.node("n1").smtp).ok()?;
-                (session.give(&run.load, &letter, false)?.0 == 250).then_some(())
-            });
+        fill_and_deliver_a_third(Size {
+            disk_bytes: 3 << 30,
+            disk_free_min_bytes: 1 << 30,
+            ..Size::ORDINARY
+        });
+    });
+}
+
+/// The sizes of messages, in turn. Every domain gets all of them.
+const MIXED_BYTES: [usize; 5] = [3_000, 10_000, 75_000, 600_000, 1_000_000];
+/// The space of the small messages that ask whether there is room, and of the nodes' self-tests.
+const OTHER_BODIES_BYTES: u64 = 2 << 20;
+/// The time in which the space of delivered mail returns.
+const SPACE_TIME_MAX: Duration = Duration::from_secs(120);
+
+fn fill_and_deliver_a_third(size: Size) {
+    let free_min = size.disk_free_min_bytes;
+    let mut run = Run::on_machines_of(3, size);
+    let names = run.sandbox.names();
+    let [leaves, stays] = DOMAINS;
+    // A third of this takes a disk from about 1.2 times the limit to over 1.5 times, where every domain gets mail.
+    let queued = free_min / 8 * 9 + (12 << 20);
+    let kept = queue_interleaved(&run, [leaves, stays, stays], queued)[stays];
+    for name in &names {
+        wait_for("all bodies on each disk", || {
+            (allocated_body_bytes(&run.sandbox.node(name).data_dir) >= queued).then_some(())
+        });
+    }
+
+    // Two disks are so full that the domains with a queue get no mail. The third one takes no mail at all.
+    let (tight, restarted) = (free_min / 16 * 19, "n3");
+    run.began(Fault::DiskFull, &names);
+    for name in &names {
+        let left = if name == restarted {
+            free_min / 16 * 15
+        } else {
+            tight
         };
-        for _ in 0..COPIES {
-            send(&run, COPY_BYTES);
-        }
-        run.primaries_come_up();
-        run.drain();
-        // The nodes have not deleted the bodies yet, and forget that they were about to.
+        run.sandbox.machine(name).disk.fill(left);
+    }
+    wait_until_all_answer(&run, 452);
+
+    run.primaries_behave(Behaviour::Reliable);
+    run.primary_comes_up(leaves);
+    wait_for("the command to deliver", || {
+        let asked = run
+            .sandbox
+            .ask("n1", &["mail", "deliver", "--domain", leaves]);
+        asked.status.success().then_some(())
+    });
+    run.wait_until_delivered(leaves);
+    // The node has not deleted the last bodies yet, and forgets that it was about to.
+    run.kill(restarted);
+    run.restart(restarted);
+    within(SPACE_TIME_MAX, || {
+        // No operator makes room.
+        wait_until_all_answer(&run, 250);
+        wait_for_timer("the space of the delivered mail", BODY_KEPT, || {
+            if !is_soak() {
+                // A node whose disk is tight does not keep delivered bodies for a minute.
+                for name in &names {
+                    run.sandbox.machine(name).disk.fill(tight);
+                }
+            }
+            space_follows(&run, kept).then_some(())
+        });
+    });
+    for name in &names {
+        run.sandbox.machine(name).disk.make_room();
+    }
+    run.sandbox.wait_until_healthy();
+    run.ended(Fault::DiskFull, &names);
+
+    run.primaries_come_up();
+    run.drain();
+    if is_soak() {
+        // Nodes with much room also find the bodies that they were about to delete. That takes a minute.
         for name in &names {
             run.kill(name);
         }
         run.restart_all(&names);
-        run.sandbox.wait_until_healthy();
-
-        run.began(Fault::DiskFull, &names);
-        for name in &names {
-            let disk = &run.sandbox.machine(name).disk;
-            // Low, but not full: the first deletion after a restart has RocksDB allocate 18 MiB for its log.
-            disk.fill(DISK_FREE_MIN_BYTES / 16 * 15);
-        }
-        // No operator makes room.
-        wait_for("space on every disk", || {
-            let has_space = |name| run.sandbox.machine(name).disk.free() > DISK_FREE_MIN_BYTES;
-            names
-                .iter()
-                .map(String::as_str)
-                .all(has_space)
-                .then_some(())
+        within(SPACE_TIME_MAX, || {
+            wait_for_timer("the space of all mail", BODY_KEPT, || {
+                space_follows(&run, 0).then_some(())
+            });
         });
-        send(&run, 1000);
         run.sandbox.wait_until_healthy();
-        run.ended(Fault::DiskFull, &names);
-        run.drain();
-        run.judge(ALWAYS_TRIED);
+    }
+    run.judge(ALWAYS_TRIED);
+}
+
+/// Sends mail to these domains in turn, until it has `bytes` together. Returns the bytes of each domain.
+fn queue_interleaved(
+    run: &Run,
+    domains: [&'static str; 3],
+    bytes: u64,
+) -> BTreeMap<&'static str, u64> {
+    let mut sent = BTreeMap::new();
+    while sent.values().sum::<u64>() < bytes {
+        for size in MIXED_BYTES {
+            for domain in domains {
+                wait_for_answer(run, "n1", domain, size, 250);
+                *sent.entry(domain).or_default() += size as u64;
+            }
+        }
+    }
+    sent
+}
+
+/// Waits until each node gives this answer to mail for each domain.
+fn wait_until_all_answer(run: &Run, code: u16) {
+    for node in run.sandbox.names() {
+        for domain in DOMAINS {
+            wait_for_answer(run, &node, domain, 1000, code);
+        }
+    }
+}
+
+/// Sends a message of this size, again and again, until the node answers with `code`.
+fn wait_for_answer(run: &Run, node: &str, domain: &str, size: usize, code: u16) {
+    wait_for_timer(&format!("{code} of {node} for {domain}"), BODY_KEPT, || {
+        let mut letter = run.load.letter();
+        letter.recipients = vec![format!("reader{}@{domain}", letter.number)];
+        letter.size = size;
+        let session = Session::open(node, run.sandbox.node(node).smtp).ok()?;
+        (session.give(&run.load, &letter, false)?.0 == code).then_some(())
     });
 }
 
-/// Enough space for the databases, a node's reserve, and mail for some seconds.
-/// RocksDB allocates 96 MiB for its logs ahead, and the reserve needs 32 MiB. The rest is for mail.
-const QUOTA_BYTES: u64 = 138 << 20;
+/// Whether the bodies on each disk take at most 1.1 times the bytes of the mail that is kept, and a constant.
+fn space_follows(run: &Run, kept: u64) -> bool {
+    let most = kept + kept / 10 + OTHER_BODIES_BYTES;
+    let mut nodes = run.sandbox.nodes().iter();
+    nodes.all(|node| allocated_body_bytes(&node.data_dir) <= most)
+}
+
+/// Enough space for the database, a node's reserve, and mail for some seconds.
+/// RocksDB allocates space for its logs ahead, and the reserve needs 32 MiB. The rest is for mail.
+const QUOTA_BYTES: u64 = 116 << 20;
 
 #[test]
 #[ignore = "needs btrfs; needs root"]

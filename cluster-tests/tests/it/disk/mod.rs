@@ -2,6 +2,7 @@
 
 mod copies;
 mod disks;
+mod file_systems;
 mod full_node;
 mod hangs;
 mod missing;

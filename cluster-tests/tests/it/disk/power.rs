@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::harness::{
-    Calls, DISK_BYTES, Disk, FaultyDisk, Lapse, Run, in_its_own_world, node_binary, wait_for,
+    Calls, DISK_BYTES, Disk, FaultyDisk, Lapse, Quirk, Run, in_its_own_world, node_binary, wait_for,
 };
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
@@ -93,9 +93,24 @@ fn power_cuts_of_all_nodes_at_once_lose_nothing() {
 
 /// Much longer than a message needs to be acknowledged without waiting for the sync.
 const SLOW_SYNC: Duration = Duration::from_millis(200);
-/// The syncs while the databases are opened are not slow.
+/// The syncs of a start are not slow.
 const QUICK_SYNCS: u64 = 60;
 const SLOW_CUTS: usize = 3;
+
+/// Starts the killed nodes with slow syncs. In every second round, the bodies are in the page cache until their own
+/// sync. In the others they are written directly.
+fn restart_with_slow_syncs(run: &mut Run, disk: &FaultyDisk, round: usize) {
+    for name in run.sandbox.names() {
+        let data = &run.sandbox.node(&name).data_dir;
+        let slow = disk.environment(data, Calls::Syncs, QUICK_SYNCS, Lapse::Slow(SLOW_SYNC));
+        let mut environment = slow.to_vec();
+        if round.is_multiple_of(2) {
+            environment.extend(disk.environment_with(Quirk::CachesDirectWrites));
+        }
+        run.restart_as(&name, &node_binary(), &environment);
+    }
+    wait_for("the first slow sync", || disk.word());
+}
 
 /// On fast disks, an acknowledgement that comes slightly too early is hardly ever noticed.
 #[test]
@@ -109,15 +124,9 @@ fn power_cuts_while_syncs_take_long_lose_nothing() {
         let names = run.sandbox.names();
         run.send(6);
         run.wait_for_acknowledged(10);
-        for _ in 0..SLOW_CUTS {
+        for round in 0..SLOW_CUTS {
             run.cut_power(&names);
-            for name in &names {
-                let data = run.sandbox.node(name).data_dir.clone();
-                let slow = Lapse::Slow(SLOW_SYNC);
-                let environment = disk.environment(&data, Calls::Syncs, QUICK_SYNCS, slow);
-                run.restart_as(name, &node_binary(), &environment);
-            }
-            wait_for("the first slow sync", || disk.word());
+            restart_with_slow_syncs(&mut run, &disk, round);
             run.wait_for_recovery(Fault::PowerCut);
             run.wait_for_acknowledged(10);
             sleep(Duration::from_millis(random.between(0, 500)));
@@ -146,7 +155,7 @@ fn power_cuts_that_leave_zeros_in_the_logs_lose_nothing_and_no_node() {
         run.send(6);
         run.wait_for_acknowledged(10);
         let mut torn = 0;
-        for _ in 0..if is_soak() {
+        for round in 0..if is_soak() {
             ZERO_CUTS_OF_SOAK
         } else {
             ZERO_CUTS
@@ -154,13 +163,7 @@ fn power_cuts_that_leave_zeros_in_the_logs_lose_nothing_and_no_node() {
             for name in &names {
                 run.kill(name);
             }
-            for name in &names {
-                let data = run.sandbox.node(name).data_dir.clone();
-                let slow = Lapse::Slow(SLOW_SYNC);
-                let environment = disk.environment(&data, Calls::Syncs, QUICK_SYNCS, slow);
-                run.restart_as(name, &node_binary(), &environment);
-            }
-            wait_for("the first slow sync", || disk.word());
+            restart_with_slow_syncs(&mut run, &disk, round);
             run.wait_for_acknowledged(5);
             sleep(Duration::from_millis(random.between(0, 500)));
             torn += run.cut_power_before_last_pages(&names, &mut random);

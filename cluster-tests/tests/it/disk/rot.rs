@@ -8,7 +8,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::harness::{
-    DISK_BYTES, DOMAINS, Run, in_its_own_world, wait_for, wait_while_moving,
+    DISK_BYTES, DOMAINS, Run, in_its_own_world, segment_files, wait_for, wait_while_moving,
 };
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
@@ -19,7 +19,7 @@ use crate::{ALWAYS_TRIED, is_soak, test_time};
 type Kind = (&'static str, fn(&Path) -> bool);
 
 /// The files in a data directory.
-const KINDS: [Kind; 11] = [
+const KINDS: [Kind; 7] = [
     ("the ledger's write-ahead log", |path| {
         is(path, "ledger", "log")
     }),
@@ -31,19 +31,13 @@ const KINDS: [Kind; 11] = [
         named(path, "ledger", "CURRENT")
     }),
     ("the mark", |path| named(path, "ledger", "MARK")),
-    ("the bodies' write-ahead log", |path| {
-        is(path, "bodies", "log")
-    }),
-    ("the bodies' blobs", |path| is(path, "bodies", "blob")),
-    ("the bodies' tables", |path| is(path, "bodies", "sst")),
-    ("the bodies' manifest", |path| {
-        named(path, "bodies", "MANIFEST")
-    }),
-    ("the name of the bodies' manifest", |path| {
-        named(path, "bodies", "CURRENT")
-    }),
+    ("the bodies' segments", is_segment),
     ("the identity", |path| named(path, "identity", "")),
 ];
+
+fn is_segment(path: &Path) -> bool {
+    is(path, "bodies", "segment")
+}
 
 fn is(path: &Path, folder: &str, extension: &str) -> bool {
     named(path, folder, "") && path.extension().is_some_and(|found| found == extension)
@@ -74,16 +68,23 @@ impl Rot {
         let bytes = fs::read(file).expect("a file to change");
         // Only where data is: tables and logs begin with content and may end with empty space.
         let last = bytes.iter().rposition(|byte| *byte != 0)?;
-        Some(Self::set_at(file, random.between(0, last as u64), random))
+        let mut at = random.between(0, last as u64) as usize;
+        // A segment also has holes, and padding after each chunk.
+        while is_segment(file) && bytes[at] == 0 {
+            at += 1;
+        }
+        Some(Self::set_at(file, at as u64, random))
     }
 
     /// Changes one bit of the byte at this position.
     fn set_at(file: &Path, at: u64, random: &mut Random) -> Self {
-        let mut bytes = fs::read(file).expect("a file to change");
-        let was = bytes[at as usize];
+        let open = File::options().read(true).write(true).open(file);
+        let open = open.expect("a file to change");
+        let mut byte = [0];
+        open.read_exact_at(&mut byte, at).expect("a byte to change");
+        let [was] = byte;
         let became = was ^ (1 << random.between(0, 7));
-        bytes[at as usize] = became;
-        fs::write(file, bytes).expect("a file changed");
+        open.write_all_at(&[became], at).expect("a file changed");
         Self {
             file: file.to_owned(),
             at,
@@ -313,10 +314,8 @@ fn end_of_log(data: &Path) -> (PathBuf, u64) {
     (log, bytes)
 }
 
-/// One bit in this many bytes: every body has several, and so have most records between them.
+/// One bit in this many bytes: every body has at least one, and most have several.
 const SPOILED_EVERY: usize = 512;
-/// The parts at the beginning and the end of a blob file that stay unchanged.
-const BLOB_ENDS_BYTES: usize = 64;
 /// The pause between two requests to deliver bodies that had to be fetched first.
 const DELIVER_EVERY: Duration = Duration::from_millis(500);
 
@@ -331,12 +330,13 @@ fn a_node_whose_bodies_have_all_rotted_delivers_what_was_sent() {
         run.stop_sending();
         let mut others = run.sandbox.names();
         let victim = others.swap_remove(random.between(0, 2) as usize);
-        // At its start, the node writes the contents of the write-ahead log to blob files.
+        // A start checks the newest segment. The mail must be in an older one, so that deliveries meet the damage.
         run.kill(&victim);
         run.restart(&victim);
         run.sandbox.wait_until_healthy();
+        run.wait_until_accepted_at(&victim);
         run.kill(&victim);
-        let spoiled = spoil_blobs(&run.sandbox.node(&victim).data_dir);
+        let spoiled = spoil_segments(&run.sandbox.node(&victim).data_dir);
         assert!(spoiled > 100, "{spoiled} bits of {victim} are changed");
         run.began(Fault::BitRot, std::slice::from_ref(&victim));
         run.restart(&victim);
@@ -379,20 +379,21 @@ fn a_node_whose_bodies_have_all_rotted_delivers_what_was_sent() {
     });
 }
 
-/// Changes bits in all blob files of a node. Returns their number.
-fn spoil_blobs(data: &Path) -> usize {
-    let mut files = Vec::new();
-    collect(data, &mut files);
-    files.retain(|file| is(file, "bodies", "blob"));
+/// Changes bits in all segments of a node. Returns their number.
+fn spoil_segments(data: &Path) -> usize {
     let mut spoiled = 0;
-    for file in files {
-        let mut bytes = fs::read(&file).expect("a blob file");
-        let end = bytes.len().saturating_sub(BLOB_ENDS_BYTES);
-        for at in (BLOB_ENDS_BYTES..end).step_by(SPOILED_EVERY) {
-            bytes[at] ^= 1;
+    for file in segment_files(data) {
+        let mut bytes = fs::read(&file).expect("a segment");
+        // Zeros are holes and padding.
+        for byte in bytes
+            .iter_mut()
+            .step_by(SPOILED_EVERY)
+            .filter(|it| **it != 0)
+        {
+            *byte ^= 1;
             spoiled += 1;
         }
-        fs::write(&file, bytes).expect("a blob file spoiled");
+        fs::write(&file, bytes).expect("a segment spoiled");
     }
     spoiled
 }

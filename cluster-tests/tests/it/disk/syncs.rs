@@ -15,12 +15,14 @@ use crate::{ALWAYS_TRIED, is_soak};
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 /// and usually within this one.
 const STOP_TIME: Duration = Duration::from_millis(500);
-/// The calls that open the databases, and a few more,
+/// The calls that open the database, and a few more,
 const EARLY_MAX: u64 = 40;
 /// and the calls while mail flows.
 const LATE_MAX: u64 = 250;
-/// A database opens only a few files for writing, most of them at its start.
-const OPENS_MAX: u64 = 9;
+/// The ledger's database opens only a few files for writing, most of them at its start.
+const LEDGER_OPENS_MAX: u64 = 9;
+/// After a start, the body store creates a segment, and sweeps at least one.
+const BODIES_OPENS_MAX: u64 = 2;
 
 /// The exit code of a node that stops after a failed write or sync.
 const STOPPED: i32 = 70;
@@ -127,21 +129,17 @@ impl Case {
                 Lapse::Passing(random.pick(&["EDQUOT", "EMFILE", "ENFILE", "ENOMEM"])),
             ),
         };
+        let parts = [("ledger", LEDGER_OPENS_MAX), ("bodies", BODIES_OPENS_MAX)];
+        let (part, opens_max) = random.pick(&parts);
+        let nth_max = match calls {
+            Calls::Opens => opens_max,
+            Calls::Syncs | Calls::Writes => random.pick(&[EARLY_MAX, LATE_MAX]),
+        };
         Self {
             victim: names.swap_remove(random.between(0, 2) as usize),
-            part: ["ledger", "bodies"][random.between(0, 1) as usize],
+            part,
             calls,
-            nth: {
-                let last = [EARLY_MAX, LATE_MAX][random.between(0, 1) as usize];
-                random.between(
-                    1,
-                    if calls == Calls::Opens {
-                        OPENS_MAX
-                    } else {
-                        last
-                    },
-                )
-            },
+            nth: random.between(1, nth_max),
             lapse,
             is_needed: random.one_in(2),
             has_systemd: false,
@@ -271,7 +269,7 @@ fn a_node_whose_syncs_take_long_holds_up_nobody_as_follower_or_leader() {
         let victim = run.leader();
         run.kill(&victim);
         let data = run.sandbox.node(&victim).data_dir.clone();
-        // The syncs while the databases are opened stay fast, because a slow start is no problem.
+        // The syncs of the start stay fast, because a slow start is no problem.
         let environment = disk.environment(&data, Calls::Syncs, 100, Lapse::Slow(SLOW));
         run.began(Fault::SlowDisk, std::slice::from_ref(&victim));
         run.restart_as(&victim, &node_binary(), &environment);

@@ -12,8 +12,7 @@ use holdfast_cluster_tests::office::{Company, Desk, NOISY, Neighbour, Office, PA
 
 const SIZE: Size = Size {
     disk_bytes: 2_200 << 20,
-    // The least that the manual allows. Half of it is kept for the other customers. One flush of the body store takes
-    // over 32 MiB for a moment, which is all of that half with the usual value of the tests.
+    // The least that the manual allows. Half of it is kept for the other customers.
     disk_free_min_bytes: 256 << 20,
     memory_bytes: Some(700_000_000),
 };

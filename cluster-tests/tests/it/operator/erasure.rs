@@ -1,10 +1,8 @@
 //! `domain erase` takes a customer off every disk, also off that of a node that was away.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
 
-use holdfast_cluster_tests::harness::{Sandbox, wait_for, wait_for_timer};
+use holdfast_cluster_tests::harness::{Sandbox, files_with, wait_for, wait_for_timer};
 use holdfast_cluster_tests::story::{Mailbox, send, send_to_all};
 use serde_json::{Value, json};
 
@@ -44,11 +42,8 @@ fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
     sandbox.set_up("n1", &["account", "add", ACCOUNT, "--domain", GONE]);
     sandbox.must("n1", &["domain", "recipients", GONE, "--add", LISTED]);
     // Each node receives a message, and so has it in its history.
-    let post = |node: &str, to: &str, text: &str| {
-        // A body of this length goes to a blob file.
-        let subject = format!("{text} {}", "x".repeat(600));
-        send(sandbox.node(node).smtp, SENDER, to, &subject).code
-    };
+    let post =
+        |node: &str, to: &str, text: &str| send(sandbox.node(node).smtp, SENDER, to, text).code;
     for node in sandbox.names() {
         assert_eq!(
             post(&node, &format!("{FINISHED_TO}@{GONE}"), FINISHED_TEXT),
@@ -70,15 +65,14 @@ fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
         &format!("{SPARED_TO}@{STAYS}")[..],
         &format!("{SHARED_TO}@{GONE}"),
     ];
-    let subject = format!("{SPARED_TEXT} {}", "x".repeat(600));
-    assert_eq!(send_to_all(smtp, SENDER, &both, &subject).code, 250);
+    assert_eq!(send_to_all(smtp, SENDER, &both, SPARED_TEXT).code, 250);
     let names = sandbox.names();
     for node in &names {
         wait_for("all texts on each disk", || {
             (found(&sandbox, node).len() == ERASED.len()).then_some(())
         });
     }
-    // A start moves the texts from the write-ahead logs to table files and blob files.
+    // A start moves the texts from the write-ahead log to table files, and closes the segment with the bodies.
     sandbox.kill("n2");
     sandbox.restart("n2");
     sandbox.wait_until_healthy();
@@ -107,7 +101,7 @@ fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
         assert_eq!(found(&sandbox, node), BTreeSet::new(), "{node}");
         // The search can see into the new files.
         let dir = &sandbox.node(node).data_dir;
-        for (text, kind) in [(SPARED_TO, ".sst"), (SPARED_TEXT, ".blob")] {
+        for (text, kind) in [(SPARED_TO, ".sst"), (SPARED_TEXT, ".segment")] {
             let files = files_with(dir, text);
             assert!(files.iter().any(|it| it.ends_with(kind)), "{files:?}");
         }
@@ -140,20 +134,4 @@ fn wait_until_wiped(sandbox: &Sandbox, through: &str, count: usize) -> Value {
 fn found(sandbox: &Sandbox, node: &str) -> BTreeSet<(&'static str, Vec<String>)> {
     let all = ERASED.map(|text| (text, files_with(&sandbox.node(node).data_dir, text)));
     all.into_iter().filter(|(_, it)| !it.is_empty()).collect()
-}
-
-fn files_with(dir: &Path, text: &str) -> Vec<String> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(dir).expect("a folder") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            files.extend(files_with(&path, text));
-        // The reserve has only zeros, and a file may go meanwhile.
-        } else if !path.ends_with("RESERVE")
-            && String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).contains(text)
-        {
-            files.push(path.display().to_string());
-        }
-    }
-    files
 }

@@ -20,7 +20,7 @@ impl Stage {
     fn lose_bodies(&mut self, nodes: &[String]) {
         for node in nodes {
             self.sandbox.terminate(node);
-            assert!(Loss::LogIsGone.strike(&self.sandbox.node(node).data_dir));
+            assert!(Loss::SegmentIsGone.strike(&self.sandbox.node(node).data_dir));
         }
         for node in nodes {
             self.start(node);
