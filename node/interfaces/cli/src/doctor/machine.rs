@@ -118,7 +118,7 @@ fn judge_congestion_control(allowed: &str) -> Check {
     Check::warn(
         "tcp",
         "the kernel does not offer BBR: between distant nodes, large messages are slower, and much slower if packets are lost",
-        "run `modprobe tcp_bbr`, and restart the node; if you have set net.ipv4.tcp_allowed_congestion_control, add bbr to it",
+        "run `modprobe tcp_bbr`, and restart the node; if you have set net.ipv4.tcp_allowed_congestion_control, add reno and bbr to it",
     )
 }
 

@@ -1,4 +1,4 @@
-//! Checks quorum, peers, links and incidents, from the status that the node reports.
+//! Checks quorum, message store, peers, links and incidents, from the status that the node reports.
 
 use std::path::Path;
 use std::time::Duration;
@@ -43,6 +43,7 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
         )],
         Some(Ok(status)) => {
             let mut checks = vec![judge_cluster(&status)];
+            checks.extend(message_store(&status));
             let others = status.nodes.iter().filter(|node| node.id != status.node_id);
             checks.extend(others.clone().map(judge_peer));
             if let Some(me) = status.nodes.iter().find(|node| node.id == status.node_id) {
@@ -69,6 +70,25 @@ fn judge_cluster(status: &StatusReply) -> Check {
     } else {
         Check::ok("node", found)
     }
+}
+
+fn message_store(status: &StatusReply) -> impl Iterator<Item = Check> {
+    let no_holes = status.cannot_punch_holes.then(|| {
+        Check::warn(
+            "store",
+            "the file system of data_dir cannot punch holes: disk space returns only when all mail in a file of 64 MiB \
+             has left. An erasure still works",
+            "move data_dir to ext4, XFS or btrfs, or plan for more disk space",
+        )
+    });
+    let moving = status.bytes_to_move.map(|bytes| {
+        let left = output::bytes(bytes);
+        let found = format!(
+            "the mail of an earlier release is being moved into segment files; {left} left"
+        );
+        Check::ok("store", found)
+    });
+    no_holes.into_iter().chain(moving)
 }
 
 /// What the other nodes have found at a node's port 25, if that is not good.
@@ -188,6 +208,22 @@ mod tests {
         assert_eq!(verdict(true, true, true), Verdict::Warn);
         assert_eq!(verdict(true, false, false), Verdict::Warn);
         assert_eq!(verdict(false, true, true), Verdict::Fault);
+    }
+
+    #[test]
+    fn a_file_system_without_holes_gets_a_warning_and_the_move_of_old_mail_does_not() {
+        let checks = |cannot_punch_holes, bytes_to_move| {
+            Vec::from_iter(message_store(&StatusReply {
+                cannot_punch_holes,
+                bytes_to_move,
+                ..StatusReply::default()
+            }))
+        };
+        assert!(checks(false, None).is_empty());
+        let both = checks(true, Some(0));
+        assert!(both[0].found.contains("cannot punch holes"));
+        assert_eq!(both[0].verdict, Verdict::Warn);
+        assert_eq!(both[1].verdict, Verdict::Ok);
     }
 
     #[test]

@@ -139,6 +139,8 @@ pub fn with_health<'a>(
             placement_safe: tolerance.placement_safe,
             now_ms: now().0,
             level: cluster.level(),
+            cannot_punch_holes: !cluster.bodies().store().can_punch_holes(),
+            bytes_to_move: cluster.bodies().store().old_bytes(),
             protection: survey.map(|survey| report::Protection {
                 unprotected: survey.unprotected,
                 lost: survey.lost,
