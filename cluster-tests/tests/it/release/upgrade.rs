@@ -29,12 +29,18 @@ use holdfast_cluster_tests::history::Event;
 use holdfast_cluster_tests::office::{Deed, HOUR, Office};
 use holdfast_cluster_tests::random::{Random, seed};
 use holdfast_cluster_tests::story::{Mailbox, Web, send};
+use serde_json::json;
 
 use crate::ALWAYS_TRIED;
 use crate::operator::maintenance::{Sender, exchangers, send_over_kept_lines};
 
 const DOMAIN: &str = "example.test";
 const SENDERS: usize = 2;
+
+pub(super) const PREPARE_DOWNGRADE: &[&str] = &["node", "prepare-downgrade"];
+
+/// What 0.6.0 says about a ledger that has the rows of segment files.
+pub(super) const UNKNOWN_FAMILY: &str = "Column families not opened: bodies";
 
 /// Names the binary of the version before.
 const OLD_VARIABLE: &str = "HOLDFAST_OLD_BIN";
@@ -69,13 +75,17 @@ impl Fleet {
         names
     }
 
-    /// Follows `ops/manual/guides/upgrade.md`.
+    /// Follows `ops/manual/guides/upgrade.md`, in either direction.
     fn exchange(&mut self, sandbox: &mut Sandbox, name: &str, binary: &Path) {
         let other = self.runs.keys().find(|other| *other != name);
         let other = other.expect("three nodes").clone();
         let drained = sandbox.must(&other, &["node", "drain", name]);
         assert_eq!(drained["safe_to_stop"], true, "{drained}");
         sandbox.terminate(name);
+        if binary == self.old {
+            let prepared = sandbox.must(name, PREPARE_DOWNGRADE);
+            assert_eq!(prepared["unreadable"], json!([]), "{prepared}");
+        }
         sandbox.restart_as(name, binary, &[]);
         self.runs.insert(name.to_owned(), binary.to_owned());
         sandbox.wait_until_healthy();
@@ -156,10 +166,10 @@ fn a_cluster_of_the_version_before_is_upgraded_without_a_failed_transaction() {
             if at + 1 < order.len() {
                 let refused = sandbox.ask(name, &["cluster", "finalize-upgrade"]);
                 assert_eq!(refused.status.code(), Some(5), "{refused:?}");
-            }
-            for leader in fleet.order(&mut random) {
-                lead(&sandbox, &leader);
-                sleep(Duration::from_secs(1));
+                for leader in fleet.order(&mut random) {
+                    lead(&sandbox, &leader);
+                    sleep(Duration::from_secs(1));
+                }
             }
         }
         finalize(&sandbox, &order[0]);
@@ -441,11 +451,18 @@ fn a_node_of_the_version_before_joins_until_the_upgrade_is_finalized() {
         assert!(!refused.status.success(), "{refused:?}");
         assert!(said.contains("feature level"), "{said}");
         sandbox.forget("n5");
-        // A former member cannot start either.
+        // A member cannot go back either.
         sandbox.kill("n3");
+        let refused = sandbox.ask("n3", PREPARE_DOWNGRADE);
+        assert_eq!(refused.status.code(), Some(5), "{refused:?}");
         sandbox.restart_as("n3", &old, &[]);
         wait_for("its end", || sandbox.ended("n3").map(drop));
-        assert!(sandbox.log("n3").contains("feature level"));
+        // A node that has stored a body refuses before it reads the level.
+        let log = sandbox.log("n3");
+        assert!(
+            log.contains(UNKNOWN_FAMILY) || log.contains("feature level"),
+            "{log}"
+        );
         sandbox.kill("n3");
         sandbox.restart("n3");
         sandbox.wait_until_healthy();

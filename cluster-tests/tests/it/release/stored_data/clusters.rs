@@ -6,6 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{pass, send};
 
 use super::DOMAIN;
+use super::body_files::{BodyFiles, wait_until_moved};
 use super::recording::{RecordedState, Recording};
 use crate::release::upgrade::old_binary;
 
@@ -84,12 +85,15 @@ fn old_nodes_wait_for_the_last_member_and_no_mail_expires_meanwhile() {
     apart(|| {
         let mut recording = Recording::unpack("0.5.0");
         let sandbox = &mut recording.sandbox;
-        for name in ["n1", "n2"] {
+        let waiting = ["n1", "n2"];
+        let before = waiting.map(|name| BodyFiles::read(sandbox, name));
+        for name in waiting {
             sandbox.restart(name);
         }
-        for name in ["n1", "n2"] {
+        for name in waiting {
             check_waiting(sandbox, name, "n3");
         }
+        assert_eq!(waiting.map(|name| BodyFiles::read(sandbox, name)), before);
         // This is twice the default queue lifetime.
         pass(sandbox, "10d");
         sandbox.restart("n3");
@@ -111,6 +115,7 @@ fn a_waiting_node_goes_back_to_the_version_before() {
     apart(|| {
         let mut recording = Recording::unpack(NEVER_FINALIZED);
         let sandbox = &mut recording.sandbox;
+        let before = BodyFiles::read(sandbox, "n1");
         sandbox.restart("n1");
         for name in ["n2", "n3"] {
             sandbox.restart_as(name, &old, &[]);
@@ -120,6 +125,8 @@ fn a_waiting_node_goes_back_to_the_version_before() {
         });
         check_waiting(sandbox, "n1", "n3");
         sandbox.terminate("n1");
+        // So the node needs no `prepare-downgrade`.
+        assert_eq!(BodyFiles::read(sandbox, "n1"), before);
         sandbox.restart_as("n1", &old, &[]);
         sandbox.wait_until_healthy();
         assert_eq!(level_of(sandbox, "n1"), recording.manifest.level);
@@ -143,6 +150,9 @@ fn open_cluster(mut recording: Recording) {
         sandbox.restart(&name);
     }
     sandbox.wait_until_healthy();
+    for name in sandbox.names() {
+        wait_until_moved(sandbox, &name);
+    }
     // At the previous level, the new node joins before finalizing has rewritten the old rows.
     sandbox.add_beside("n4", "n1");
     sandbox.join("n4", "n2");

@@ -7,6 +7,7 @@
 //! `ops/dev/record-release` writes the files in `clusters/` there. `BLESS=1 ops/upgrade-from REV` adds that of a new
 //! release, which then needs its test in `clusters.rs`.
 
+mod body_files;
 mod clusters;
 mod one_node;
 mod recording;

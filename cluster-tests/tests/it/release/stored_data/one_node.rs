@@ -1,11 +1,16 @@
 //! A single node of each release. It has two domains, a plan, an account and seven messages, and was killed.
 
 use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Unpacked, apart, wait_for};
-use holdfast_cluster_tests::story::{Mailbox, Web, offer};
+use holdfast_cluster_tests::harness::{Sandbox, Unpacked, apart, wait_for};
+use holdfast_cluster_tests::story::{Mailbox, Received, Web, offer, send};
+use serde_json::json;
 
+use super::body_files::wait_until_moved;
 use super::{ACCOUNT, DOMAIN, PASSWORD};
+use crate::release::upgrade::{PREPARE_DOWNGRADE, UNKNOWN_FAMILY, old_binary};
 
 /// Its mail is on hold.
 const OTHER: &str = "other.test";
@@ -57,6 +62,67 @@ fn format_7_opens_whole() {
     apart(|| read(&stored("0.6.0")));
 }
 
+/// The node has the only copy of each message, so no repair can hide a loss.
+#[test]
+#[ignore = "needs an older binary, which ops/upgrade-from builds"]
+fn a_single_node_goes_back_to_the_version_before_whatever_interrupts_it() {
+    let old = old_binary();
+    apart(|| {
+        let unpacked = Unpacked::from_archive(&stored("0.6.0"));
+        let (primary, other) = (Mailbox::new(), Mailbox::new());
+        let mut sandbox = unpacked.start(DOMAIN, primary.address());
+        wait_until_moved(&sandbox, "n1");
+        let (node, to) = (sandbox.node("n1").smtp, format!("joe@{DOMAIN}"));
+        assert_eq!(send(node, BOB, &to, "later").code, 250);
+        let refused = sandbox.ask("n1", PREPARE_DOWNGRADE);
+        assert_eq!(refused.status.code(), Some(5), "{refused:?}");
+        sandbox.kill("n1");
+        assert!(refuses_to_start(&mut sandbox, &old));
+
+        // Each run is killed later than the one before, until one ends by itself.
+        let mut delay = Duration::from_millis(10);
+        while is_killed_after(&sandbox, delay) && refuses_to_start(&mut sandbox, &old) {
+            delay = delay.mul_f32(1.5);
+            assert!(delay < Duration::from_secs(60), "the command does not end");
+        }
+        // The operator starts this version by mistake, and has to run the command again.
+        sandbox.restart("n1");
+        wait_for("the node", || sandbox.leader());
+        sandbox.kill("n1");
+        for _ in 0..2 {
+            let prepared = sandbox.must("n1", PREPARE_DOWNGRADE);
+            assert_eq!(prepared["unreadable"], json!([]), "{prepared}");
+        }
+        sandbox.restart_as("n1", &old, &[]);
+        wait_for("the old version", || sandbox.leader());
+        deliver_all(&sandbox, primary, other, &["later"]);
+    });
+}
+
+/// Returns false if `prepare-downgrade` has succeeded before that time.
+fn is_killed_after(sandbox: &Sandbox, delay: Duration) -> bool {
+    let mut command = sandbox.begin_asking("n1", PREPARE_DOWNGRADE);
+    sleep(delay);
+    command.kill().expect("a signal");
+    let ran = command.wait_with_output().expect("its end");
+    assert!(matches!(ran.status.code(), None | Some(0)), "{ran:?}");
+    !ran.status.success()
+}
+
+/// Starts the old version, and kills it if it runs.
+fn refuses_to_start(sandbox: &mut Sandbox, old: &Path) -> bool {
+    let logged = sandbox.log("n1").len();
+    sandbox.restart_as("n1", old, &[]);
+    let refuses = wait_for("the old version to start or to end", || {
+        let has_ended = sandbox.ended("n1").is_some();
+        (has_ended || sandbox.leader().is_some()).then_some(has_ended)
+    });
+    sandbox.kill("n1");
+    let log = sandbox.log("n1").split_off(logged);
+    assert_eq!(log.contains(UNKNOWN_FAMILY), refuses, "{log}");
+    refuses
+}
+
 fn stored(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("releases/{release}.tar.gz"))
 }
@@ -69,7 +135,7 @@ fn message(number: usize, lines: usize) -> String {
 
 fn read(archive: &Path) {
     let unpacked = Unpacked::from_archive(archive);
-    let (mut primary, mut other) = (Mailbox::new(), Mailbox::new());
+    let (primary, other) = (Mailbox::new(), Mailbox::new());
     let sandbox = unpacked.start(DOMAIN, primary.address());
     let node = sandbox.node("n1");
     for (name, code) in [("ann", 250), ("eve", 451)] {
@@ -82,13 +148,22 @@ fn read(archive: &Path) {
     let portal = Web::new(node.portal.expect("a portal"));
     assert!(portal.send_form("/sign-in", &fields).cookie().is_some());
 
+    wait_until_moved(&sandbox, "n1");
     sandbox.must("n1", &["cluster", "finalize-upgrade"]);
+    deliver_all(&sandbox, primary, other, &[]);
+}
+
+/// `later` has the subjects of the messages that the test has added to the queue of [`DOMAIN`].
+fn deliver_all(sandbox: &Sandbox, mut primary: Mailbox, mut other: Mailbox, later: &[&str]) {
     for (domain, mailbox) in [(DOMAIN, &mut primary), (OTHER, &mut other)] {
         mailbox.come_up();
         let address = mailbox.address().to_string();
         sandbox.must("n1", &["domain", "set", domain, "--primary", &address]);
     }
-    let received = primary.wait_for(LINES.len());
+    let all = LINES.len() + later.len();
+    let received = primary.wait_for(all);
+    let added = received[LINES.len()..].iter().map(Received::subject);
+    assert_eq!(Vec::from_iter(added), later);
     for (number, (received, lines)) in received.iter().zip(LINES).enumerate() {
         assert_eq!(received.from, BOB);
         assert_eq!(received.to, [format!("joe@{DOMAIN}")]);
@@ -103,5 +178,5 @@ fn read(archive: &Path) {
     wait_for("all copies", || {
         (sandbox.status()?["nodes"][0]["bodies_missing"] == 0).then_some(())
     });
-    assert_eq!(primary.received().len(), LINES.len());
+    assert_eq!(primary.received().len(), all);
 }

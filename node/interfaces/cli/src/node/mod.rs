@@ -1,7 +1,8 @@
 //! `holdfast node …`: drains and replaces nodes while the cluster goes on taking mail. The folder also has what runs on
-//! a node's own machine: `serve`, `config check`, and access to the data of a stopped node.
+//! a node's own machine: `serve`, `config check`, `node prepare-downgrade`, and access to the data of a stopped node.
 
 pub(crate) mod config;
+mod downgrade;
 pub(crate) mod name_use;
 pub(crate) mod owner;
 pub(crate) mod serve;
@@ -29,6 +30,10 @@ const DRAIN: &str = r#"Examples:
   systemctl start holdfast
   holdfast node undrain nyc1"#;
 
+const PREPARE_DOWNGRADE: &str = r#"Examples:
+  systemctl stop 'holdfast*.socket' holdfast.service
+  holdfast node prepare-downgrade   # then install 0.6.0"#;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Node {
     /// Replace a lost, full or cut-off node with a new node. The old node's certificate is refused from then on
@@ -53,6 +58,10 @@ pub(crate) enum Node {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Convert the mail of the stopped node in --config, so that 0.6.0 can start again. This works until the upgrade is
+    /// finalized. You can interrupt it and run it again
+    #[command(after_help = PREPARE_DOWNGRADE)]
+    PrepareDowngrade,
 }
 
 #[derive(Args, Debug)]
@@ -71,11 +80,16 @@ pub(crate) struct Replace {
 }
 
 pub(crate) async fn run(global: &Global, command: Node, output: Output) -> Result<Exit, Failure> {
-    let mut client = client::connect(global).await?;
+    let connect = || client::connect(global);
     match command {
-        Node::Replace(asked) => replace(&mut client, asked, output).await?,
-        Node::Drain { node, dry_run } => drain(&mut client, node, dry_run, output).await?,
-        Node::Undrain { node, dry_run } => undrain(&mut client, node, dry_run, output).await?,
+        Node::Replace(asked) => replace(&mut connect().await?, asked, output).await?,
+        Node::Drain { node, dry_run } => {
+            drain(&mut connect().await?, node, dry_run, output).await?
+        }
+        Node::Undrain { node, dry_run } => {
+            undrain(&mut connect().await?, node, dry_run, output).await?
+        }
+        Node::PrepareDowngrade => downgrade::prepare(global, output)?,
     }
     Ok(Exit::Done)
 }

@@ -132,6 +132,10 @@ pub(crate) fn not_done(failed: &str, error: &OfflineError) -> Failure {
                  restore it with --rehearsal. To give up the old cluster, stop all its nodes first",
             ),
         ),
+        OfflineError::Finalized => (
+            Exit::Refused,
+            Some("start the node with this release: systemctl start holdfast"),
+        ),
         OfflineError::OtherCluster(_) => (
             Exit::Refused,
             Some(

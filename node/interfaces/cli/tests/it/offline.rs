@@ -85,6 +85,8 @@ fn files_that_root_makes_in_a_nodes_data_belong_to_the_nodes_user() {
         "n1: the log goes to entry",
     );
     assert_owned_by_node(&data);
+    says(&node.run(&["node", "prepare-downgrade"]), 5, "finalized");
+    assert_owned_by_node(&data);
     let would = node.run(&["cluster", "recover", "start", "--dry-run"]);
     says(&would, 0, "Nothing was changed.");
     assert_owned_by_node(&data);

@@ -210,7 +210,7 @@ fn split(line: &str) -> Vec<String> {
 }
 
 /// The schemas that no session shows, with the reasons.
-const NOT_SHOWN: [(&str, &str); 17] = [
+const NOT_SHOWN: [(&str, &str); 18] = [
     (
         "cluster-acme-new-key/v1",
         "needs a certificate that was ordered",
@@ -229,6 +229,10 @@ const NOT_SHOWN: [(&str, &str); 17] = [
     ("domain-test/v1", "needs a primary that takes mail"),
     ("drill/v1", "a cluster of one refuses it"),
     ("node-drain/v1", "a cluster of one refuses it"),
+    (
+        "node-prepare-downgrade/v1",
+        "needs the data of an earlier release",
+    ),
     ("node-replace/v1", "needs three nodes"),
     ("verdict/v1", "needs a primary that was asked"),
 ];
