@@ -8,16 +8,19 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::child::free_ports;
-use crate::holdfast::Sandbox;
+use crate::holdfast::{Sandbox, domain_entry};
 use crate::load::Sink;
 use crate::mix::REAL_MIX;
-use crate::report::{Better, HOLDFAST, Report};
+use crate::report::{Better, Report};
 use crate::senders::{in_parallel, joined};
 use crate::session::Session;
 use crate::{Options, SESSION_MESSAGES_MAX, SESSIONS, Server, machine, rate};
 
 /// Failed sessions after which a load stops. A node may defer mail for a moment after a restart.
 const FAILURES_MAX: usize = 10 * SESSIONS;
+
+/// How often each command is timed at one depth.
+const COMMAND_RUNS: usize = 3;
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Options of `depth` and `search`")]
@@ -57,6 +60,7 @@ pub(crate) struct Outage {
 /// The figures of one depth.
 struct Figures<'a> {
     title: String,
+    version: &'a str,
     report: &'a mut Report,
 }
 
@@ -71,50 +75,68 @@ pub(crate) fn measure(all: &Options, scratch: &Path, to: &mut Report) -> io::Res
     if *sample < 2 || domains.contains(&0) || !sizes.is_sorted_by(|a, b| 2 * *a <= *b) {
         return Err(io::Error::other("the sizes do not fit: see --help"));
     }
-    for &domains in domains {
-        let begin = || {
-            Outage::begin(
-                Sandbox::start(&all.holdfast, scratch, &[])?,
-                &all.depth,
-                domains,
-            )
-        };
-        // The primary comes back for so many domains that they have twice the sample.
-        let returning = |depth: usize| (2 * sample * domains).div_ceil(depth);
-        let mut empty_deliveries = Vec::new();
-        for &depth in depths {
-            let mut empty = begin()?;
-            empty.domains = returning(depth);
-            empty.send(2 * sample)?;
-            empty_deliveries.push(empty.deliver(empty.domains, *sample)?);
-        }
-        let mut outage = begin()?;
-        // With many domains, the first sample has the first attempt of each.
-        let (first, second) = (outage.accept(*sample)?, outage.accept(*sample)?);
-        let is_faster = first.per_second > second.per_second;
-        let empty_accept = if is_faster { first } else { second };
-        for (&depth, empty_delivery) in depths.iter().zip(empty_deliveries) {
-            let title = format!("{depth} queued, domains: {domains}");
-            eprintln!("filling: {title}");
-            let mut figures = Figures { title, report: to };
-            outage.send((depth - sample).saturating_sub(outage.sandbox.queued()?))?;
-            figures.compare("accept", empty_accept, outage.accept(*sample)?);
-            commands(&outage.sandbox, all.rounds, &mut figures)?;
-            let delivery = outage.deliver(returning(depth), *sample)?;
-            figures.compare("deliver", empty_delivery, delivery);
-            let sandbox = &mut outage.sandbox;
-            figures.add("memory of a node, MB", sandbox.memory_mb()?);
-            figures.add("peak memory of a node, MB", sandbox.peak_memory_mb()?);
-            figures.add("start to greeting, s", sandbox.restart()?.as_secs_f64());
+    let mut versions = Vec::from_iter(all.binaries());
+    for round in 1..=all.rounds {
+        eprintln!("round {round} of {}", all.rounds);
+        versions.rotate_left(1);
+        for &domains in domains {
+            for &version in &versions {
+                fill(version, scratch, &all.depth, domains, to)?;
+            }
         }
     }
     Ok(())
 }
 
+/// Fills one cluster, and measures it at each depth.
+fn fill(
+    (name, binary): (&str, &Path),
+    scratch: &Path,
+    sizes: &Sizes,
+    domains: usize,
+    to: &mut Report,
+) -> io::Result<()> {
+    let sample = sizes.sample;
+    let begin = || Outage::begin(Sandbox::start(binary, scratch, &[])?, sizes, domains);
+    // The primary comes back for so many domains that they have twice the sample.
+    let returning = |depth: usize| (2 * sample * domains).div_ceil(depth);
+    let mut empty_deliveries = Vec::new();
+    for &depth in &sizes.depths {
+        let mut empty = begin()?;
+        empty.domains = returning(depth);
+        empty.send(2 * sample)?;
+        empty_deliveries.push(empty.deliver(empty.domains, sample)?);
+    }
+    let mut outage = begin()?;
+    // With many domains, the first sample has the first attempt of each.
+    let (first, second) = (outage.accept(sample)?, outage.accept(sample)?);
+    let is_faster = first.per_second > second.per_second;
+    let empty_accept = if is_faster { first } else { second };
+    for (&depth, empty_delivery) in sizes.depths.iter().zip(empty_deliveries) {
+        let title = format!("{depth} queued, domains: {domains}");
+        eprintln!("filling: {title}");
+        let mut figures = Figures {
+            title,
+            version: name,
+            report: to,
+        };
+        outage.send((depth - sample).saturating_sub(outage.sandbox.queued()?))?;
+        figures.compare("accept", empty_accept, outage.accept(sample)?);
+        commands(&outage.sandbox, &mut figures)?;
+        let delivery = outage.deliver(returning(depth), sample)?;
+        figures.compare("deliver", empty_delivery, delivery);
+        let sandbox = &mut outage.sandbox;
+        figures.add("memory of a node, MB", sandbox.memory_mb()?);
+        figures.add("peak memory of a node, MB", sandbox.peak_memory_mb()?);
+        figures.add("start to greeting, s", sandbox.restart()?.as_secs_f64());
+    }
+    Ok(())
+}
+
 /// Times the command line, with the start of its process.
-fn commands(sandbox: &Sandbox, rounds: usize, figures: &mut Figures<'_>) -> io::Result<()> {
+fn commands(sandbox: &Sandbox, figures: &mut Figures<'_>) -> io::Result<()> {
     let first = domain(0);
-    for _ in 0..rounds {
+    for _ in 0..COMMAND_RUNS {
         figures.time("status", || sandbox.queued().map(drop))?;
         figures.time("first page of a list", || sandbox.ask(&["mail", "list"]))?;
         figures.time("page of one domain", || {
@@ -142,8 +164,8 @@ impl Outage {
 
     /// Sets the primary of the first domains. The nodes try a new primary at once.
     fn set_primary(&self, domains: usize, primary: SocketAddr) -> io::Result<()> {
-        let entry = |name| format!("[[domain]]\nname = \"{name}\"\nprimary = \"{primary}\"\n");
-        let entries: String = (0..domains).map(domain).map(entry).collect();
+        let entry = |number| domain_entry(&domain(number), primary);
+        let entries: String = (0..domains).map(entry).collect();
         self.sandbox.apply_domains(&entries)
     }
 
@@ -243,7 +265,7 @@ impl Figures<'_> {
 
     fn add_as(&mut self, what: &str, better: Better, figure: f64) {
         let what = format!("{}: {what}", self.title);
-        self.report.add(&what, better, HOLDFAST, figure);
+        self.report.add(&what, better, self.version, figure);
     }
 
     fn compare(&mut self, what: &str, empty: Cost, deep: Cost) {

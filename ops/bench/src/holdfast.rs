@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -14,20 +14,28 @@ use rustix::process::Signal;
 use crate::child::{
     Guard, cpu_time, free_ports, memory_mb, run, signal_to, wait_for, wait_for_greeting,
 };
-use crate::network::{Machine, Network, RoundTrips, SITES};
+use crate::network::{Network, RoundTrips, SITES};
+use crate::profile::Recording;
 use crate::{DOMAIN, Server};
 
 /// A line for each message, as Postfix writes.
 const LOG: &str = "info,openraft=error";
 
+/// A domain in a file for `domain apply`. It keeps no delivered mail, as after its first day, and as Postfix.
+pub(crate) fn domain_entry(name: &str, primary: SocketAddr) -> String {
+    format!("[[domain]]\nname = \"{name}\"\nprimary = \"{primary}\"\nkeep_delivered = \"none\"\n")
+}
+
 pub(crate) struct Sandbox {
     binary: PathBuf,
     primary: SocketAddr,
     nodes: Vec<Node>,
-    /// The nodes that the benchmark has started itself; before the rest, so that they stop first.
+    /// The nodes that the benchmark has started itself.
     started: Vec<Guard>,
-    _dev: Option<Guard>,
+    dev: Option<Guard>,
     pub(crate) network: Option<Network>,
+    /// Where the profiles of its loads go, if they are wanted.
+    pub(crate) profile_dir: Option<PathBuf>,
     dir: tempfile::TempDir,
 }
 
@@ -40,6 +48,7 @@ pub(crate) struct Counters {
 }
 
 struct Node {
+    /// It is 0 while the node is stopped.
     pid: u32,
     cluster: SocketAddr,
     smtp: SocketAddr,
@@ -103,15 +112,18 @@ impl Sandbox {
             .collect::<Option<Vec<_>>>()
             .filter(|nodes| nodes.len() == usize::from(count))
             .ok_or_else(|| io::Error::other(format!("holdfast dev said {first}")))?;
-        Ok(Self {
+        let sandbox = Self {
             binary: binary.to_owned(),
             primary,
             nodes,
             started: Vec::new(),
-            _dev: Some(sandbox),
+            dev: Some(sandbox),
             network: None,
+            profile_dir: None,
             dir,
-        })
+        };
+        sandbox.apply_domains(&domain_entry(DOMAIN, primary))?;
+        Ok(sandbox)
     }
 
     /// Starts a node at each site. The first one creates the cluster, and so leads.
@@ -132,45 +144,66 @@ impl Sandbox {
         let dir = tempfile::tempdir_in(scratch)?;
         let network = Network::start(round_trips)?;
         let machines = network.machines.iter().zip(1..=SITES);
-        let nodes = machines
-            .map(|(machine, number)| Node::configure(dir.path(), number, machine, wan_profile));
+        let nodes = machines.map(|(machine, number)| {
+            let addresses = [
+                (machine.far, 7400),
+                (machine.near, 25),
+                (machine.near, 9400),
+            ];
+            Node::configure(dir.path(), number, addresses, wan_profile)
+        });
         let mut sandbox = Self {
             binary: binary.to_owned(),
             primary: SocketAddr::from((network.machines[0].gateway, 2525)),
             nodes: nodes.collect::<io::Result<_>>()?,
             started: Vec::new(),
-            _dev: None,
+            dev: None,
             network: Some(network),
+            profile_dir: None,
             dir,
         };
         for node in 0..sandbox.nodes.len() {
-            sandbox.serve(node)?;
-            let waits = || {
-                Ok(sandbox.nodes[node]
-                    .page("/readyz")
-                    .is_ok_and(|page| page.contains("no cluster")))
-            };
-            wait_for("a new node", waits)?;
+            sandbox.serve_without_cluster(node)?;
             if node == 0 {
                 sandbox.ask(&["cluster", "init"])?;
-                continue;
+            } else {
+                sandbox.join(node)?;
             }
-            let invitation = run(&mut sandbox.command(0, &["cluster", "invite", "--json"]))?;
-            let invitation: serde_json::Value = serde_json::from_slice(&invitation)?;
-            let token = invitation["token"].as_str().unwrap_or_default();
-            run(&mut sandbox.command(node, &["cluster", "join", token]))?;
         }
-        sandbox.ask(&[
-            "domain",
-            "add",
-            DOMAIN,
-            "--primary",
-            &sandbox.primary.to_string(),
-            // As after the domain's first day. Postfix keeps no copies either.
-            "--keep-delivered",
-            "none",
-        ])?;
+        sandbox.apply_domains(&domain_entry(DOMAIN, sandbox.primary))?;
         Ok(sandbox)
+    }
+
+    /// Starts one more node on this machine, which is no member yet. Returns its number.
+    pub(crate) fn add_node(&mut self) -> io::Result<usize> {
+        let (node, port) = (self.nodes.len(), free_ports(3)?);
+        let addresses = [0, 1, 2].map(|at| (Ipv4Addr::LOCALHOST, port + at));
+        let new = Node::configure(self.dir.path(), node + 1, addresses, "lan")?;
+        self.nodes.push(new);
+        self.serve_without_cluster(node)?;
+        Ok(node)
+    }
+
+    fn serve_without_cluster(&mut self, node: usize) -> io::Result<()> {
+        self.serve(node)?;
+        wait_for("a new node", || {
+            let page = self.nodes[node].page("/readyz");
+            Ok(page.is_ok_and(|page| page.contains("no cluster")))
+        })
+    }
+
+    /// Returns when the node votes.
+    pub(crate) fn join(&self, node: usize) -> io::Result<()> {
+        let invitation = run(&mut self.command(0, &["cluster", "invite", "--json"]))?;
+        let invitation: serde_json::Value = serde_json::from_slice(&invitation)?;
+        let token = invitation["token"].as_str().unwrap_or_default();
+        run(&mut self.command(node, &["cluster", "join", token])).map(drop)
+    }
+
+    /// Whether the node has so many messages, with their bodies.
+    pub(crate) fn has_mail(&self, node: usize, messages: usize) -> io::Result<bool> {
+        let status = &self.status()?["nodes"][node];
+        Ok(status["held"] == messages && status["bodies_missing"] == 0)
     }
 
     /// The CPU time that the nodes have used together.
@@ -259,16 +292,6 @@ impl Sandbox {
         Ok(Vec::from_iter(names).join(", "))
     }
 
-    /// Restarts all nodes with this binary, which then runs the commands too.
-    pub(crate) fn change_binary(&mut self, binary: &Path) -> io::Result<()> {
-        self.binary = binary.to_owned();
-        for node in 0..self.nodes.len() {
-            self.stop(node)?;
-            self.serve_until_ready(node)?;
-        }
-        Ok(())
-    }
-
     pub(crate) fn serve_until_ready(&mut self, node: usize) -> io::Result<()> {
         self.serve(node)?;
         self.nodes[node].wait_until_ready()
@@ -282,9 +305,13 @@ impl Sandbox {
         }
     }
 
-    pub(crate) fn stop(&self, node: usize) -> io::Result<()> {
-        let pid = self.pid(node);
-        signal_to(pid, Signal::TERM)?;
+    pub(crate) fn stop(&mut self, node: usize) -> io::Result<()> {
+        self.end(node, Signal::TERM)
+    }
+
+    fn end(&mut self, node: usize, signal: Signal) -> io::Result<()> {
+        let pid = std::mem::take(&mut self.nodes[node].pid);
+        signal_to(pid, signal)?;
         // The sandbox does not reap it at once: a zombie has no memory.
         wait_for("the end of a node", || {
             Ok(memory_mb(pid, "status", "VmRSS:").is_err())
@@ -371,19 +398,32 @@ impl Sandbox {
     }
 }
 
+/// An orderly stop of all nodes takes seconds, and their data is not needed any more.
+impl Drop for Sandbox {
+    fn drop(&mut self) {
+        // `holdfast dev` goes first, because it would report the end of each node.
+        if let Some(dev) = &mut self.dev {
+            let _guard_reports_it = dev.stop(Signal::KILL);
+        }
+        for node in 0..self.nodes.len() {
+            let _has_ended_already = self.end(node, Signal::KILL);
+        }
+    }
+}
+
 impl Node {
     /// Writes the file of a node that does not run yet. Its limits are those of `holdfast dev`.
     fn configure(
         dir: &Path,
         number: usize,
-        machine: &Machine,
+        [cluster, smtp, metrics]: [(Ipv4Addr, u16); 3],
         wan_profile: &str,
     ) -> io::Result<Self> {
         let node = Self {
             pid: 0,
-            cluster: (machine.far, 7400).into(),
-            smtp: (machine.near, 25).into(),
-            metrics: (machine.near, 9400).into(),
+            cluster: cluster.into(),
+            smtp: smtp.into(),
+            metrics: metrics.into(),
             config: dir.join(format!("n{number}.toml")),
             log: dir.join(format!("n{number}.log")),
         };
@@ -437,7 +477,8 @@ impl Server for Sandbox {
     }
 
     fn follower(&self) -> io::Result<SocketAddr> {
-        Ok(self.nodes[usize::from(self.leader()? == 0)].smtp)
+        let next = (self.leader()? + 1) % self.nodes.len();
+        Ok(self.nodes[next].smtp)
     }
 
     fn primary(&self) -> SocketAddr {
@@ -460,6 +501,16 @@ impl Server for Sandbox {
                 .sum_of_metrics(|line| line.starts_with("holdfast_disk_flush_seconds_count"))?,
             entries: self.applied(0)? as f64,
         }))
+    }
+
+    fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    fn profile(&self, load: &str) -> io::Result<Option<Recording>> {
+        let pids = Vec::from_iter(self.nodes.iter().map(|node| node.pid));
+        let begin = |dir| Recording::begin(&pids, dir, load);
+        self.profile_dir.as_deref().map(begin).transpose()
     }
 
     fn cpu_times(&self) -> io::Result<Vec<Duration>> {

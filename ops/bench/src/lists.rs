@@ -1,7 +1,7 @@
 //! Lists and searches at full size, and what they cost the mail that arrives meanwhile.
 //!
-//! One node answers a list, so each cluster has one. The earlier version fills it, and the versions take turns on the
-//! same data.
+//! One node answers a list, so each cluster has one. Each version fills its own, because an earlier one may not open the
+//! data of a later one.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use crate::child::free_ports;
 use crate::depth::Outage;
 use crate::holdfast::Sandbox;
 use crate::mix::Contents;
@@ -25,10 +26,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 type Commands<'a> = &'a [(&'a str, &'a [&'a str])];
 
 pub(crate) fn domains(options: &Options, scratch: &Path, to: &mut Report) -> io::Result<()> {
-    let mut sandbox = start(options, scratch)?;
     let count = options.listed_domains;
-    eprintln!("adding {count} domains");
-    let port = sandbox.primary().port();
+    let port = free_ports(1)?;
     let entry = |number: u32| {
         // Each has a primary of its own, which is down.
         let primary = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
@@ -36,7 +35,6 @@ pub(crate) fn domains(options: &Options, scratch: &Path, to: &mut Report) -> io:
             "[[domain]]\nname = \"d{number}.lists.test\"\nprimary = \"{primary}:{port}\"\nquota = \"1 GB\"\n"
         )
     };
-    sandbox.apply_domains(&(1..=count).map(entry).collect::<String>())?;
     let commands: Commands<'_> = &[
         ("domain list", &["domain", "list"]),
         (
@@ -45,22 +43,20 @@ pub(crate) fn domains(options: &Options, scratch: &Path, to: &mut Report) -> io:
         ),
         ("domain export", &["domain", "export"]),
     ];
-    take_turns(
-        options,
-        &mut sandbox,
-        &format!("{count} domains"),
-        commands,
-        to,
-    )
+    let title = format!("{count} domains");
+    for (name, binary) in options.binaries() {
+        eprintln!("adding {title}");
+        let mut sandbox = Sandbox::start_nodes(binary, scratch, 1, &[])?;
+        sandbox.apply_domains(&(1..=count).map(entry).collect::<String>())?;
+        time_commands(options, (name, &mut sandbox), &title, commands, to)?;
+    }
+    Ok(())
 }
 
 pub(crate) fn search(options: &Options, scratch: &Path, to: &mut Report) -> io::Result<()> {
     let depth = options.depth.depths.iter().copied().max().unwrap_or(0);
     for &domains in &options.depth.domains {
         let title = format!("{depth} queued, domains: {domains}");
-        eprintln!("filling: {title}");
-        let mut outage = Outage::begin(start(options, scratch)?, &options.depth, domains)?;
-        outage.send(depth)?;
         let commands: Commands<'_> = &[
             (
                 "search without a match",
@@ -68,39 +64,40 @@ pub(crate) fn search(options: &Options, scratch: &Path, to: &mut Report) -> io::
             ),
             ("search with one match", &["mail", "list", "--to", "user7@"]),
         ];
-        take_turns(options, &mut outage.sandbox, &title, commands, to)?;
+        for (name, binary) in options.binaries() {
+            eprintln!("filling: {title}");
+            let sandbox = Sandbox::start_nodes(binary, scratch, 1, &[])?;
+            let mut outage = Outage::begin(sandbox, &options.depth, domains)?;
+            outage.send(depth)?;
+            time_commands(options, (name, &mut outage.sandbox), &title, commands, to)?;
+        }
     }
     Ok(())
 }
 
-fn start(options: &Options, scratch: &Path) -> io::Result<Sandbox> {
-    let oldest = options.before.as_ref().unwrap_or(&options.holdfast);
-    Sandbox::start_nodes(oldest, scratch, 1, &[])
-}
-
-fn take_turns(
+/// Each round begins with a restart, so that the node's caches are empty.
+fn time_commands(
     options: &Options,
-    sandbox: &mut Sandbox,
+    (name, sandbox): (&str, &mut Sandbox),
     title: &str,
     commands: Commands<'_>,
     to: &mut Report,
 ) -> io::Result<()> {
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
-        for (name, binary) in options.binaries() {
-            sandbox.change_binary(binary)?;
-            machine::wait_until_quiet()?;
-            let waits = with_mail(sandbox.addresses()[0], || {
-                for (what, arguments) in commands {
-                    let took = timed(|| sandbox.ask(arguments))?.as_secs_f64();
-                    to.add(&format!("{title}: {what}, s"), Better::Less, name, took);
-                }
-                Ok(())
-            })?;
-            for percent in [50, 99] {
-                let key = format!("{title}: wait for the 250 meanwhile, p{percent}, ms");
-                to.add(&key, Better::Less, name, waits.percentile(percent));
+        sandbox.stop(0)?;
+        sandbox.serve_until_ready(0)?;
+        machine::wait_until_quiet()?;
+        let waits = with_mail(sandbox.addresses()[0], || {
+            for (what, arguments) in commands {
+                let took = timed(|| sandbox.ask(arguments))?.as_secs_f64();
+                to.add(&format!("{title}: {what}, s"), Better::Less, name, took);
             }
+            Ok(())
+        })?;
+        for percent in [50, 99] {
+            let key = format!("{title}: wait for the 250 meanwhile, p{percent}, ms");
+            to.add(&key, Better::Less, name, waits.percentile(percent));
         }
     }
     Ok(())

@@ -5,6 +5,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::fs::{Advice, fadvise};
+
 use crate::child::TICK_MS;
 use crate::senders::timed;
 
@@ -54,6 +56,30 @@ pub(crate) fn wait_until_quiet() -> io::Result<()> {
         std::thread::sleep(LOOK);
         if Work::so_far()?.cpu - before < LOOK / 5 {
             break;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the contents of all files below `dir` from the page cache.
+pub(crate) fn evict_from_cache(dir: &Path) -> io::Result<()> {
+    let evict = |entry: fs::DirEntry| {
+        let kind = entry.file_type()?;
+        if kind.is_dir() {
+            evict_from_cache(&entry.path())?;
+        } else if kind.is_file() {
+            let file = File::open(entry.path())?;
+            // The kernel keeps pages that are not written yet.
+            file.sync_data()?;
+            fadvise(file, 0, None, Advice::DontNeed)?;
+        }
+        io::Result::Ok(())
+    };
+    for entry in fs::read_dir(dir)? {
+        match entry.and_then(evict) {
+            // The server runs, and may have removed the file meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            other => other?,
         }
     }
     Ok(())

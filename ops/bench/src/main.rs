@@ -8,6 +8,7 @@ mod counts;
 mod depth;
 mod far_apart;
 mod holdfast;
+mod join;
 mod lists;
 mod load;
 mod machine;
@@ -15,6 +16,7 @@ mod mix;
 mod network;
 mod postfix;
 mod primary;
+mod profile;
 mod report;
 mod senders;
 mod session;
@@ -29,7 +31,7 @@ use std::time::{Duration, Instant};
 use clap::{Parser, ValueEnum};
 
 use far_apart::{drain, election, loss, regions};
-use report::{BEFORE, Better, HOLDFAST, POSTFIX, Report};
+use report::{BEFORE, Better, HOLDFAST, ONE_NODE, POSTFIX, Report};
 
 /// The domain that both hold mail for.
 pub(crate) const DOMAIN: &str = "example.test";
@@ -56,9 +58,15 @@ struct Options {
     /// The holdfast binary.
     #[arg(long)]
     holdfast: PathBuf,
-    /// The binary of an earlier release. It gets the same loads, except in `checks`, `held-*` and `depth`.
+    /// The binary of an earlier release. It gets the same loads, except in `checks` and `held-*`.
     #[arg(long, value_name = "BINARY")]
     before: Option<PathBuf>,
+    /// Leaves these servers out, except in `checks` and `held-*`. Only `targets` has one node.
+    #[arg(long, value_name = "SERVERS", value_delimiter = ',', value_parser = [ONE_NODE, POSTFIX])]
+    without: Vec<String>,
+    /// Records each load of `targets` with `perf record`, into a file in this folder. It slows the nodes down.
+    #[arg(long, value_name = "DIR")]
+    profile: Option<PathBuf>,
     /// Prints one JSON object.
     #[arg(long)]
     json: bool,
@@ -79,6 +87,10 @@ impl Options {
     fn binaries(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let before = self.before.as_deref().map(|binary| (BEFORE, binary));
         std::iter::once((HOLDFAST, self.holdfast.as_path())).chain(before)
+    }
+
+    fn leaves_out(&self, server: &str) -> bool {
+        self.without.iter().any(|name| name == server)
     }
 }
 
@@ -110,8 +122,10 @@ enum Step {
     Lists,
     /// Searches in the deepest queue of `depth`.
     Search,
-    /// What a release must keep, in short: the mix, the CPU for 10 KiB, and the longest waits for 1 MB.
+    /// What a release must keep, in short: the mix, 10 KiB and 1 MB, for three nodes and for one.
     Targets,
+    /// The time until a new node has the queue and votes: for the mix, and for messages of 10 KiB.
+    Join,
     /// System calls, allocations, rows and log entries for a message. It needs binaries with symbols.
     Counts,
     /// Memory and start-up time with 20,000 messages queued.
@@ -128,7 +142,7 @@ enum Step {
 pub(crate) trait Server {
     /// Where it takes mail.
     fn addresses(&self) -> Vec<SocketAddr>;
-    /// Where a node that does not lead takes mail. Postfix is one node.
+    /// Where a node that does not lead takes mail, or the only node.
     fn follower(&self) -> io::Result<SocketAddr> {
         Ok(self.addresses()[0])
     }
@@ -140,6 +154,12 @@ pub(crate) trait Server {
     fn hold(&mut self) -> io::Result<()>;
     /// What it has done so far, if it counts that.
     fn counters(&self) -> io::Result<Option<holdfast::Counters>> {
+        Ok(None)
+    }
+    /// The folder with all its files.
+    fn dir(&self) -> &Path;
+    /// Begins to record a profile of this load, if one is wanted.
+    fn profile(&self, _load: &str) -> io::Result<Option<profile::Recording>> {
         Ok(None)
     }
     /// The CPU time that each node has used. Postfix is one node.
@@ -188,8 +208,9 @@ fn measure(options: &Options) -> io::Result<Report> {
     let mut report = Report::default();
     let scratch = tempfile::tempdir()?;
     for step in steps {
+        let has_one_node = step == Step::Targets;
         let mut beside_postfix =
-            |turn| side_by_side::measure(options, scratch.path(), turn, &mut report);
+            |turn| side_by_side::measure(options, scratch.path(), turn, has_one_node, &mut report);
         match step {
             Step::Flow => beside_postfix(side_by_side::flow)?,
             Step::Sizes => beside_postfix(side_by_side::sizes)?,
@@ -204,6 +225,7 @@ fn measure(options: &Options) -> io::Result<Report> {
                 regions::measure(options, scratch.path(), regions::mix, &mut report)?
             }
             Step::Drain => drain::measure(options, scratch.path(), &mut report)?,
+            Step::Join => join::measure(options, scratch.path(), &mut report)?,
             Step::Loss => loss::measure(options, scratch.path(), &mut report)?,
             Step::Election => election::measure(options, scratch.path(), &mut report)?,
             Step::Lists => lists::domains(options, scratch.path(), &mut report)?,

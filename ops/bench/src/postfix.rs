@@ -234,6 +234,10 @@ impl Server for Instance {
         self.set(&["defer_transports = relay"])
     }
 
+    fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
     fn cpu_times(&self) -> io::Result<Vec<Duration>> {
         // A process that ends meanwhile passes its time to the master, and so would count twice or not at all.
         loop {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const HOLDFAST: &str = "holdfast";
 pub(crate) const BEFORE: &str = "before";
+pub(crate) const ONE_NODE: &str = "one-node";
 pub(crate) const POSTFIX: &str = "postfix";
 
 /// Which way a figure is good.
@@ -61,13 +62,13 @@ impl Row {
     }
 
     fn ratio(&self) -> f64 {
-        self.ratios_to(POSTFIX).median()
+        self.ratios(HOLDFAST, POSTFIX).median()
     }
 
-    /// How many times better Holdfast is: above 1 it wins. Each ratio is within one round, because the machine's speed
-    /// drifts.
-    fn ratios_to(&self, other: &str) -> Rounds {
-        let pairs = self.figures(HOLDFAST).zip(self.figures(other));
+    /// How many times better a server is than the other: above 1 it wins. Each ratio is within one round, because the
+    /// machine's speed drifts.
+    fn ratios(&self, of: &str, other: &str) -> Rounds {
+        let pairs = self.figures(of).zip(self.figures(other));
         Rounds::new(pairs.map(|(ours, theirs)| match self.better {
             Better::More => ours / theirs,
             Better::Less => theirs / ours,
@@ -105,10 +106,22 @@ impl Report {
             self.column("median (range)", |row| row.what.clone()),
             self.column("Holdfast", |row| row.rounds(HOLDFAST).cell()),
         ];
-        for (other, title) in [(POSTFIX, "Postfix"), (BEFORE, "before")] {
-            if self.rows.iter().any(|row| row.figures.contains_key(other)) {
-                columns.push(self.column(title, |row| row.rounds(other).cell()));
-                columns.push(self.column("better", |row| row.ratios_to(other).cell()));
+        let has = |server: &str| self.rows.iter().any(|row| row.figures.contains_key(server));
+        for (server, title, comparison, (of, other)) in [
+            (POSTFIX, "Postfix", "better", (HOLDFAST, POSTFIX)),
+            (
+                ONE_NODE,
+                "one node",
+                "one node is better",
+                (ONE_NODE, POSTFIX),
+            ),
+            (BEFORE, "before", "better than before", (HOLDFAST, BEFORE)),
+        ] {
+            if has(server) {
+                columns.push(self.column(title, |row| row.rounds(server).cell()));
+            }
+            if has(of) && has(other) {
+                columns.push(self.column(comparison, |row| row.ratios(of, other).cell()));
             }
         }
         let line = |at: usize| {
@@ -177,5 +190,15 @@ mod tests {
         }
         let cells = "| 2.00 (1.00 to 4.00) | 3.00 (1.00 to 8.00) | 2.00 (0.50 to 3.00) |";
         assert!(report.table().ends_with(cells), "{}", report.table());
+    }
+
+    #[test]
+    fn one_node_is_compared_with_postfix() {
+        let mut report = Report::default();
+        for (server, rate) in [(HOLDFAST, 4.0), (POSTFIX, 2.0), (ONE_NODE, 6.0)] {
+            report.add("rate", Better::More, server, rate);
+        }
+        let table = report.table().replace(' ', "");
+        assert!(table.ends_with("|4.00|2.00|2.00|6.00|3.00|"), "{table}");
     }
 }

@@ -9,7 +9,8 @@ use crate::holdfast::Sandbox;
 use crate::load::{self, Connections};
 use crate::machine::{self, Work};
 use crate::mix::{Contents, REAL_MIX};
-use crate::report::{Better, HOLDFAST, POSTFIX, Report};
+use crate::profile::Recording;
+use crate::report::{Better, HOLDFAST, ONE_NODE, POSTFIX, Report};
 use crate::senders::Senders;
 use crate::{MESSAGE_BYTES, Options, SESSIONS, Server, drain, postfix, rate};
 
@@ -24,28 +25,37 @@ pub(crate) fn measure(
     options: &Options,
     scratch: &Path,
     turn: Turn,
+    has_one_node: bool,
     to: &mut Report,
 ) -> io::Result<()> {
     let versions = options
         .binaries()
-        .map(|(name, binary)| (name, Some(binary)));
-    let mut order: Vec<_> = versions.chain([(POSTFIX, None)]).collect();
+        .map(|(name, binary)| (name, Some((binary, 3))));
+    let one_node = has_one_node.then_some((ONE_NODE, Some((options.holdfast.as_path(), 1))));
+    let mut order: Vec<_> = versions.chain(one_node).chain([(POSTFIX, None)]).collect();
+    order.retain(|(name, _)| !options.leaves_out(name));
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
         let fsync = machine::fsync_time(scratch)?.as_secs_f64() * 1e3;
         to.add("one fsync of this disk, ms", Better::Less, HOLDFAST, fsync);
         order.rotate_left(1);
-        for &(name, binary) in &order {
-            let mut server: Box<dyn Server> = match binary {
-                Some(binary) => {
-                    let sandbox = Sandbox::start(binary, scratch, &[])?;
-                    to.note(name, "on one machine", sandbox.congestion_control()?);
-                    Box::new(sandbox)
-                }
-                None => Box::new(postfix::Instance::start(scratch)?),
+        for &(name, cluster) in &order {
+            let play = |server: &mut dyn Server, to: &mut Report| {
+                machine::wait_until_quiet()?;
+                turn(name, server, options.messages, to)
             };
-            machine::wait_until_quiet()?;
-            turn(name, &mut *server, options.messages, to)?;
+            let Some((binary, nodes)) = cluster else {
+                play(&mut postfix::Instance::start(scratch)?, to)?;
+                continue;
+            };
+            let mut sandbox = Sandbox::start_nodes(binary, scratch, nodes, &[])?;
+            sandbox.profile_dir = options.profile.as_ref().map(|dir| dir.join(name));
+            if nodes > 1 {
+                to.note(name, "on one machine", sandbox.congestion_control()?);
+            }
+            play(&mut sandbox, to)?;
+            let peak = sandbox.peak_memory_mb()?;
+            to.add("peak memory of a node, MB", Better::Less, name, peak);
         }
     }
     Ok(())
@@ -59,23 +69,22 @@ pub(crate) fn targets(
 ) -> io::Result<()> {
     mix(name, server, messages / 2, to)?;
     let (small, connections) = (messages * 2 / 3, Connections::OneEach);
-    let (took, cpu) = with_cpu(server, small, |server| {
+    let (took, cpu) = with_cpu(server, "accept 10 KiB", small, |server| {
         load::send(&server.addresses(), small, MESSAGE_BYTES, connections)
     })?;
     to.add("accept 10 KiB, 1/s", Better::More, name, rate(small, took));
     let key = "CPU of all nodes to accept 10 KiB, ms";
     to.add(key, Better::Less, name, cpu.all_nodes);
-    large(name, "all nodes", &server.addresses(), messages / 20, to)?;
-    machine::wait_until_quiet()?;
-    let follower = server.follower()?;
-    large(name, "one follower", &[follower], messages / 20, to)
+    let (all, follower) = (server.addresses(), [server.follower()?]);
+    large(name, server, ("all nodes", &all), messages / 20, to)?;
+    large(name, server, ("one follower", &follower), messages / 20, to)
 }
 
 /// Each message has its own connection.
 fn large(
     name: &str,
-    place: &str,
-    nodes: &[SocketAddr],
+    server: &mut dyn Server,
+    (place, nodes): (&str, &[SocketAddr]),
     messages: usize,
     to: &mut Report,
 ) -> io::Result<()> {
@@ -85,16 +94,20 @@ fn large(
         connections: Connections::OneEach,
         ..Senders::usual(messages)
     };
-    let begin = Instant::now();
-    let waits = senders.send(nodes)?;
+    let load = format!("1 MB at {place}");
+    let ((waits, took), cpu) = with_cpu(server, &load, messages, |_| {
+        let begin = Instant::now();
+        Ok((senders.send(nodes)?, begin.elapsed()))
+    })?;
     let [p50, p99] = [50, 99].map(|percent| waits.percentile(percent));
     for (what, better, figure) in [
-        ("accept, 1/s", Better::More, rate(messages, begin.elapsed())),
+        ("accept, 1/s", Better::More, rate(messages, took)),
+        ("CPU of one node, ms", Better::Less, cpu.busiest_node),
         ("wait, p50, ms", Better::Less, p50),
         ("wait, p99, ms", Better::Less, p99),
         ("p99 / p50", Better::Less, p99 / p50),
     ] {
-        to.add(&format!("1 MB at {place}: {what}"), better, name, figure);
+        to.add(&format!("{load}: {what}"), better, name, figure);
     }
     Ok(())
 }
@@ -181,7 +194,7 @@ pub(crate) fn sizes(
     drain(server, queued).map(drop)
 }
 
-/// Mail as companies get it, accepted and then delivered.
+/// Mail as companies get it, accepted and then delivered from the disk.
 pub(crate) fn mix(
     name: &str,
     server: &mut dyn Server,
@@ -191,7 +204,10 @@ pub(crate) fn mix(
     let messages = (messages / 2).next_multiple_of(100);
     let written = machine::bytes_written()?;
     accept_with_tls(name, server, ("the mix", &REAL_MIX, messages), to)?;
-    let (took, cpu) = with_cpu(server, messages, |server| drain(server, messages))?;
+    machine::evict_from_cache(server.dir())?;
+    let (took, cpu) = with_cpu(server, "deliver the mix", messages, |server| {
+        drain(server, messages)
+    })?;
     to.add(
         "deliver the mix, 1/s",
         Better::More,
@@ -204,7 +220,6 @@ pub(crate) fn mix(
         name,
         cpu.busiest_node,
     );
-    machine::wait_until_quiet()?;
     let of_all_nodes = server.addresses().len() * REAL_MIX.bytes(messages);
     let times = (machine::bytes_written()? - written) as f64 / of_all_nodes as f64;
     to.add(
@@ -229,12 +244,13 @@ fn accept_with_tls(
         starttls: true,
         ..Senders::usual(messages)
     };
-    let ((waits, took), cpu) = with_cpu(server, messages, |server| {
+    let load = format!("accept {size} with STARTTLS");
+    let ((waits, took), cpu) = with_cpu(server, &load, messages, |server| {
         let begin = Instant::now();
         Ok((senders.send(&server.addresses())?, begin.elapsed()))
     })?;
     to.add(
-        &format!("accept {size} with STARTTLS, 1/s"),
+        &format!("{load}, 1/s"),
         Better::More,
         name,
         rate(messages, took),
@@ -263,11 +279,14 @@ struct Cpu {
 /// Also returns what the server has used until the machine is quiet again.
 fn with_cpu<T>(
     server: &mut dyn Server,
+    load: &str,
     messages: usize,
     work: impl FnOnce(&mut dyn Server) -> io::Result<T>,
 ) -> io::Result<(T, Cpu)> {
+    let recording = server.profile(load)?;
     let before = server.cpu_times()?;
     let result = work(server)?;
+    recording.map_or(Ok(()), Recording::finish)?;
     machine::wait_until_quiet()?;
     let each = server.cpu_times()?.into_iter().zip(before);
     let each =

@@ -19,7 +19,7 @@ const OF_THE_KERNEL: [(&str, &str); 2] = [
     ("context switches", "context-switches"),
 ];
 
-/// Each figure is the sum of the calls of these functions. The rows are those of state, log and bodies.
+/// Each figure is the sum of the calls of these functions. The rows are those of the state, the log and the places of bodies.
 const CALLS: [(&str, &[&str]); 5] = [
     (
         "allocations",

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::holdfast::Sandbox;
+use crate::holdfast::{Sandbox, domain_entry};
 use crate::mix::REAL_MIX;
 use crate::network::{Network, RoundTrips, SITES};
 use crate::primary::{self, Arrivals};
-use crate::report::{Better, HOLDFAST, POSTFIX, Report};
+use crate::report::{Better, POSTFIX, Report};
 use crate::senders::Senders;
 use crate::{DOMAIN, Options, Server, machine, postfix, rate};
 
@@ -28,11 +28,11 @@ const CONNECTIONS: usize = 10;
 
 const MANY_DOMAINS: usize = 500;
 
-/// A server that keeps delivering from a distant site gets this part of the backlog. Its rate is steady, and low.
+/// Postfix keeps delivering from a distant site, and there gets this part of the backlog. Its rate is steady, and low.
 const DISTANT_SHARE: usize = 10;
 
-/// Postfix and an earlier release would take minutes for some backlogs. Their rate is that of this first time.
-const PEER_TIME_MAX: Duration = Duration::from_secs(25);
+/// Postfix would take minutes for some backlogs. Its rate is that of this first time.
+const POSTFIX_TIME_MAX: Duration = Duration::from_secs(25);
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Options of `drain`")]
@@ -104,23 +104,19 @@ pub(crate) fn measure(options: &Options, scratch: &Path, to: &mut Report) -> io:
     } else {
         cases
     };
+    let versions = options
+        .binaries()
+        .map(|(name, binary)| (name, Some(binary)));
+    let mut order: Vec<_> = versions.chain([(POSTFIX, None)]).collect();
+    order.retain(|(name, _)| !options.leaves_out(name));
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
+        order.rotate_left(1);
         for &case in cases {
-            let versions = options
-                .binaries()
-                .map(|(name, binary)| (name, Some(binary)));
-            for (name, binary) in versions.chain([(POSTFIX, None)]) {
-                let stays_distant = name != HOLDFAST && case.site() > 0;
-                let messages = backlog / if stays_distant { DISTANT_SHARE } else { 1 };
-                let time_max = if name == HOLDFAST {
-                    Duration::MAX
-                } else {
-                    PEER_TIME_MAX
-                };
+            for &(name, binary) in &order {
                 let arrivals = match binary {
-                    Some(binary) => at_cluster(binary, scratch, case, messages, time_max)?,
-                    None => at_postfix(scratch, case, messages)?,
+                    Some(binary) => at_cluster(binary, scratch, case, *backlog)?,
+                    None => at_postfix(scratch, case, *backlog)?,
                 };
                 let title = case.title();
                 let per_second = rate(arrivals.messages, arrivals.took);
@@ -138,13 +134,7 @@ pub(crate) fn measure(options: &Options, scratch: &Path, to: &mut Report) -> io:
     Ok(())
 }
 
-fn at_cluster(
-    binary: &Path,
-    scratch: &Path,
-    case: Case,
-    messages: usize,
-    time_max: Duration,
-) -> io::Result<Arrivals> {
+fn at_cluster(binary: &Path, scratch: &Path, case: Case, messages: usize) -> io::Result<Arrivals> {
     let sandbox = Sandbox::start_far_apart(binary, scratch, ROUND_TRIPS)?;
     let network = sandbox.network.as_ref().ok_or(io::ErrorKind::NotFound)?;
     let nodes = sandbox.node_ids()?;
@@ -152,15 +142,15 @@ fn at_cluster(
         first_holder(domain, &nodes) == Some(case.site())
     });
     let primary = primary_address(network);
-    let entry = |name| format!("[[domain]]\nname = \"{name}\"\nprimary = \"{primary}\"\n");
-    sandbox.apply_domains(&domains.iter().map(entry).collect::<String>())?;
+    let entries = domains.iter().map(|name| domain_entry(name, primary));
+    sandbox.apply_domains(&entries.collect::<String>())?;
     // All nodes know the domains by then.
     std::thread::sleep(Duration::from_secs(2));
     case.send(&sandbox.addresses(), &domains, messages)?;
     let arrivals = primary::receive(
         &network.machines[SITES].listen(primary)?,
         messages,
-        time_max,
+        Duration::MAX,
     )?;
     let wanted = network.machines[case.site()].far.into();
     if case != Case::Domains && arrivals.first_client != Some(wanted) {
@@ -169,7 +159,8 @@ fn at_cluster(
     Ok(arrivals)
 }
 
-fn at_postfix(scratch: &Path, case: Case, messages: usize) -> io::Result<Arrivals> {
+fn at_postfix(scratch: &Path, case: Case, backlog: usize) -> io::Result<Arrivals> {
+    let messages = backlog / if case.site() > 0 { DISTANT_SHARE } else { 1 };
     let network = Network::start(ROUND_TRIPS)?;
     let primary = primary_address(&network);
     let machine = &network.machines[case.site()];
@@ -177,7 +168,7 @@ fn at_postfix(scratch: &Path, case: Case, messages: usize) -> io::Result<Arrival
     case.send(&postfix.addresses(), &domains(case, |_| true), messages)?;
     let listener = network.machines[SITES].listen(primary)?;
     postfix.release()?;
-    primary::receive(&listener, messages, PEER_TIME_MAX)
+    primary::receive(&listener, messages, POSTFIX_TIME_MAX)
 }
 
 fn primary_address(network: &Network) -> SocketAddr {
