@@ -3,6 +3,7 @@
 mod cluster;
 mod dane;
 mod former_callers;
+mod key_exchange;
 mod own_authority;
 mod reasons;
 mod verifier;
@@ -20,26 +21,27 @@ use rustls::client::verify_server_name;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
-use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+use tokio_rustls::{TlsConnector, client, server};
 
 use crate::TcpConnection;
 use crate::{authority, dns};
 pub use cluster::{ClusterClient, ClusterServer, Credentials, person_client, pinned_client};
 pub(crate) use cluster::{peer_certificate, peer_node};
 pub use dane::{Dane, Tlsa};
+use key_exchange::PublicAcceptor;
 use verifier::{Accepted, Verifier};
 
 /// The TLS settings of the SMTP listener, for STARTTLS.
 #[derive(Clone)]
-pub struct SmtpServer(TlsAcceptor);
+pub struct SmtpServer(PublicAcceptor);
 
 /// The TLS settings of the portal's listener.
 #[derive(Clone)]
 pub struct WebServer {
-    acceptor: TlsAcceptor,
+    acceptor: PublicAcceptor,
     expires: Option<i64>,
 }
 
@@ -162,27 +164,16 @@ impl Identity {
     pub fn key(&self) -> Option<[u8; 32]> {
         authority::fingerprint(self.chain.first()?).ok()
     }
-
-    /// TLS 1.2 and 1.3. Without TLS 1.2, old senders would use plain text, which is worse.
-    fn config(self) -> Result<ServerConfig, TlsError> {
-        Ok(ServerConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(self.chain, self.key)?)
-    }
 }
 
 pub fn smtp_server(identity: Identity) -> Result<SmtpServer, TlsError> {
-    Ok(SmtpServer(TlsAcceptor::from(Arc::new(identity.config()?))))
+    PublicAcceptor::new(identity, &[]).map(SmtpServer)
 }
 
 pub fn web_server(identity: Identity) -> Result<WebServer, TlsError> {
-    let expires = identity.expires();
-    let mut config = identity.config()?;
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(WebServer {
-        acceptor: TlsAcceptor::from(Arc::new(config)),
-        expires,
+        expires: identity.expires(),
+        acceptor: PublicAcceptor::new(identity, &[b"http/1.1"])?,
     })
 }
 

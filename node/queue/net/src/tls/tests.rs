@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use holdfast_mail::NodeId;
+use rustls::{HandshakeKind, NamedGroup, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 
 use super::*;
@@ -171,6 +172,39 @@ async fn a_sender_with_only_the_mandatory_algorithms_can_use_a_self_signed_certi
     let mandatory = rustls::SignatureScheme::ECDSA_NISTP256_SHA256;
     let at = schemes.iter().position(|it| it.0 == mandatory).unwrap();
     provider.signature_verification_algorithms.mapping = &schemes[at..=at];
+    greet(provider, &rustls::version::TLS13).await;
+}
+
+/// The client sends a key share for the first of its groups.
+#[tokio::test]
+async fn a_sender_needs_one_hello_whichever_group_it_prefers() {
+    use aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+    use rustls::version::{TLS12, TLS13};
+
+    for (groups, version) in [
+        (vec![X25519, SECP256R1, SECP384R1], &TLS13),
+        (vec![SECP256R1, SECP384R1, X25519], &TLS13),
+        (vec![SECP384R1, X25519], &TLS13),
+        (vec![SECP384R1], &TLS13),
+        (vec![X25519MLKEM768, X25519, SECP384R1], &TLS13),
+        (vec![X25519MLKEM768, SECP384R1, X25519], &TLS13),
+        (vec![X25519, SECP256R1, SECP384R1], &TLS12),
+        (vec![SECP384R1, SECP256R1], &TLS12),
+    ] {
+        let expected = (HandshakeKind::Full, groups[0].name());
+        let provider = CryptoProvider {
+            kx_groups: groups,
+            ..aws_lc_rs::default_provider()
+        };
+        assert_eq!(greet(provider, version).await, expected, "{version:?}");
+    }
+}
+
+/// Connects to the SMTP listener's TLS. Returns the kind of the handshake, and the group of its key exchange.
+async fn greet(
+    provider: CryptoProvider,
+    version: &'static SupportedProtocolVersion,
+) -> (HandshakeKind, NamedGroup) {
     let provider = Arc::new(provider);
     let verifier = Verifier {
         accepted: Accepted::Server(Trust::Anyone, "mx.example".into()),
@@ -178,7 +212,7 @@ async fn a_sender_with_only_the_mandatory_algorithms_can_use_a_self_signed_certi
         has_certificate: AtomicBool::new(false),
     };
     let sender = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
+        .with_protocol_versions(&[version])
         .unwrap()
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
@@ -189,6 +223,8 @@ async fn a_sender_with_only_the_mandatory_algorithms_can_use_a_self_signed_certi
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let name = server_name("mx.example").unwrap();
     let (accepted, connected) = tokio::join!(node.0.accept(ours), sender.connect(name, theirs));
-    accepted.unwrap();
-    connected.unwrap();
+    let (_accepted, connected) = (accepted.unwrap(), connected.unwrap());
+    let (_, session) = connected.get_ref();
+    let group = session.negotiated_key_exchange_group().unwrap();
+    (session.handshake_kind().unwrap(), group.name())
 }
