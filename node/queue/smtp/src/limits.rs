@@ -51,6 +51,9 @@ pub const IDLE_COMMANDS_MAX: usize = 100;
 /// The largest piece of content for the caller, bytes. A session keeps this much in memory, and its read buffer.
 pub const PIECE_BYTES: usize = 64 << 10;
 
+/// The size of the read buffer, bytes. While content that is longer than this arrives, it is [`PIECE_BYTES`].
+pub const READ_BYTES: usize = 16 << 10;
+
 /// One BDAT chunk, bytes. RFC 3030 sets no limit, but no accepted message is that long.
 pub const CHUNK_BYTES_MAX: u64 = 1 << 30;
 

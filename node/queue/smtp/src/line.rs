@@ -33,6 +33,27 @@ impl Input {
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// An empty buffer with this capacity. If all input is used, its memory is used again or freed.
+    pub(crate) fn take_buffer(&mut self, capacity: usize) -> Vec<u8> {
+        if self.is_empty() {
+            self.clear();
+            let used = std::mem::take(&mut self.bytes);
+            if used.capacity() == capacity {
+                return used;
+            }
+        }
+        Vec::with_capacity(capacity)
+    }
+
+    /// Like [`Self::push`], but copies nothing if all earlier input is used.
+    pub(crate) fn push_buffer(&mut self, bytes: Vec<u8>) {
+        if self.is_empty() {
+            *self = Self { bytes, start: 0 };
+        } else {
+            self.push(&bytes);
+        }
+    }
+
     pub(crate) fn rest(&self) -> &[u8] {
         &self.bytes[self.start..]
     }
@@ -86,7 +107,9 @@ mod tests {
         let mut input = Input::default();
         let mut found = Vec::new();
         for part in bytes.chunks(cut) {
-            input.push(part);
+            let mut buffer = input.take_buffer(cut);
+            buffer.extend_from_slice(part);
+            input.push_buffer(buffer);
             loop {
                 match input.line() {
                     Line::Incomplete => break,

@@ -31,8 +31,8 @@ use holdfast_mail::{Domain, Recipient, mutant};
 pub use named::Named;
 
 use crate::limits::{
-    COMMAND_TIME_MAX, CONTENT_TIME_MAX, EXCUSED_COMMANDS_MAX, PIECE_BYTES, TIMED_BLOCK_BYTES,
-    TLS_TIME_MAX,
+    COMMAND_TIME_MAX, CONTENT_TIME_MAX, EXCUSED_COMMANDS_MAX, PIECE_BYTES, READ_BYTES,
+    TIMED_BLOCK_BYTES, TLS_TIME_MAX,
 };
 use crate::line::Input;
 use crate::login::{Login, Proof};
@@ -341,12 +341,29 @@ impl Session {
         }
     }
 
+    /// An empty buffer for the next read, which goes to [`Self::receive_buffer`]. It is large only while long content
+    /// arrives, so that an idle session needs little memory.
+    pub fn take_buffer(&mut self) -> Vec<u8> {
+        let is_long = self.transaction.bytes >= READ_BYTES as u64;
+        let is_arriving = !matches!(self.state, State::Asking(_));
+        let capacity = if is_long && is_arriving {
+            PIECE_BYTES
+        } else {
+            READ_BYTES
+        };
+        self.input.take_buffer(capacity)
+    }
+
     pub fn receive(&mut self, bytes: &[u8]) {
+        self.receive_buffer(bytes.to_vec());
+    }
+
+    pub fn receive_buffer(&mut self, bytes: Vec<u8>) {
         match self.state {
             State::Closed => {}
             // The caller must not read here, so that no input in clear text is used after this point.
             State::StartTls | State::Reversed => self.close(),
-            _ => self.input.push(bytes),
+            _ => self.input.push_buffer(bytes),
         }
     }
 
@@ -547,6 +564,41 @@ impl Session {
         if self.block_bytes >= TIMED_BLOCK_BYTES {
             self.block_bytes = 0;
             self.turn += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Accepts everything. Returns the size of the next read.
+    fn send(session: &mut Session, bytes: &[u8]) -> usize {
+        session.receive(bytes);
+        loop {
+            match session.next() {
+                Step::Ask(_) => session.answer(Reply::new(250, 0, 0, "ok")),
+                Step::NeedInput => return session.take_buffer().capacity(),
+                Step::Write(_) | Step::Body(_) => {}
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn reads_are_large_only_while_long_content_arrives() {
+        let mut session = Session::new(Options::new("mx.example", 1 << 20, false));
+        send(&mut session, b"");
+        send(&mut session, b"EHLO c.example\r\n");
+        for (begin, end) in [
+            (&b"DATA\r\n"[..], &b"\r\n.\r\n"[..]),
+            (b"BDAT 32002 LAST\r\n", b"\r\n"),
+        ] {
+            send(&mut session, b"MAIL FROM:<>\r\nRCPT TO:<a@b.example>\r\n");
+            assert_eq!(send(&mut session, begin), READ_BYTES);
+            assert_eq!(send(&mut session, &[b'x'; 16_000]), READ_BYTES);
+            assert_eq!(send(&mut session, &[b'x'; 16_000]), PIECE_BYTES);
+            assert_eq!(send(&mut session, end), READ_BYTES);
         }
     }
 }

@@ -5,7 +5,7 @@ mod final_answer;
 pub(crate) mod tests;
 
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,14 +19,11 @@ use holdfast_smtp::server::{Named, Question, Session, Step};
 use holdfast_system::failpoint;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::server::TlsStream;
 
 use crate::smtp_io::client::Duplex;
 use final_answer::FinalAnswers;
-
-/// Bytes read at a time. Each session keeps this much memory.
-const READ_BYTES: usize = 16 << 10;
 
 /// How long a client may take to read a reply. The five minutes of RFC 5321 section 4.5.3.2.7 are for its next command.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -110,6 +107,19 @@ impl Stream {
         self.io().read_buf(buffer).await
     }
 
+    /// Like [`Self::read`]. `None`: the timer has expired first.
+    async fn read_until(
+        &mut self,
+        buffer: &mut Vec<u8>,
+        timer: Pin<&mut Sleep>,
+    ) -> Option<io::Result<usize>> {
+        tokio::select! {
+            biased;
+            read = self.read(buffer) => Some(read),
+            () = timer => None,
+        }
+    }
+
     fn into_caller(self) -> Caller {
         match self {
             Self::Plain(stream) => Box::new(stream),
@@ -132,7 +142,7 @@ impl Stream {
             if self.tcp().has_failed() {
                 return true;
             }
-            tokio::time::sleep(RESET_POLL).await;
+            sleep(RESET_POLL).await;
         }
         false
     }
@@ -150,7 +160,8 @@ pub async fn serve(
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<Option<Caller>> {
     let mut stream = stream.into();
-    let mut buffer = Vec::with_capacity(READ_BYTES);
+    // One timer serves all reads, because moving it costs less than starting another.
+    let mut timer = Box::pin(sleep(session.timer().time_max));
     let mut waiting = Waiting::new(&session);
     let mut final_answers = FinalAnswers::default();
     let mut is_half_closed = false;
@@ -177,19 +188,24 @@ pub async fn serve(
             Step::Ask(question) => {
                 let is_message = question == Question::Message;
                 let silence = handler.silence();
-                let (reply, early) = {
+                let mut early = if is_message {
+                    session.take_buffer()
+                } else {
+                    Vec::new()
+                };
+                let reply = {
                     let mut asked = pin!(final_answers.ask(handler, question, &session));
                     tokio::select! {
-                        reply = &mut asked => (reply, None),
-                        read = stream.read(&mut buffer), if is_message => {
+                        reply = &mut asked => reply,
+                        read = stream.read(&mut early), if is_message => {
                             is_half_closed = !matches!(read, Ok(1..));
                             silence.store(is_half_closed, Ordering::Relaxed);
-                            (asked.as_mut().await, read.ok())
+                            asked.as_mut().await
                         }
                     }
                 };
-                if let Some(count @ 1..) = early {
-                    session.receive(&buffer[..count]);
+                if is_message {
+                    session.receive_buffer(early);
                 }
                 let Some(reply) = reply else {
                     return Ok(None);
@@ -220,8 +236,10 @@ pub async fn serve(
                     );
                     continue;
                 }
+                let mut buffer = session.take_buffer();
+                timer.as_mut().reset(waiting.deadline(&session));
                 let read = tokio::select! {
-                    read = timeout_at(waiting.deadline(&session), stream.read(&mut buffer)) => read,
+                    read = stream.read_until(&mut buffer, timer.as_mut()) => read,
                     changed = stop.changed(), if session.is_idle() => {
                         if changed.is_err() {
                             session.shut_down("this server is shutting down");
@@ -230,15 +248,15 @@ pub async fn serve(
                     }
                 };
                 match read {
-                    Ok(Ok(0)) => return Ok(None),
-                    Ok(Ok(count)) => session.receive(&buffer[..count]),
-                    Ok(Err(error)) => return Err(error),
-                    Err(_) => session.timed_out(),
+                    Some(Ok(0)) => return Ok(None),
+                    Some(Ok(_)) => session.receive_buffer(buffer),
+                    Some(Err(error)) => return Err(error),
+                    None => session.timed_out(),
                 }
             }
             Step::Turn => return Ok(Some(stream.into_caller())),
             Step::Close => {
-                linger_and_close(stream, &mut buffer).await;
+                linger_and_close(stream, &mut session.take_buffer()).await;
                 return Ok(None);
             }
         }
