@@ -7,6 +7,9 @@ use prost::Message;
 
 use crate::{Command, Undecodable, level};
 
+/// Memory is reserved for so many commands before they are decoded. A damaged entry can have millions of empty ones.
+const RESERVED_COMMANDS_MAX: usize = 256;
+
 /// One entry of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
@@ -26,14 +29,12 @@ impl Batch {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
         let batch = proto::Batch::decode(bytes).map_err(|e| Undecodable::damaged("batch", &e))?;
-        Ok(Self {
-            at: Timestamp(batch.at_ms),
-            commands: batch
-                .commands
-                .iter()
-                .map(|command| Command::decode(command))
-                .collect::<Result<_, _>>()?,
-        })
+        let mut commands = Vec::with_capacity(batch.commands.len().min(RESERVED_COMMANDS_MAX));
+        for command in &batch.commands {
+            commands.push(Command::decode(command)?);
+        }
+        let at = Timestamp(batch.at_ms);
+        Ok(Self { at, commands })
     }
 }
 
@@ -46,7 +47,11 @@ impl Command {
     /// # Errors
     /// The bytes are damaged, or have something that only a newer version knows.
     pub fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
-        let command = Self::from_wire(verb(bytes)?)?;
+        Self::from_known_verb(verb(bytes)?)
+    }
+
+    fn from_known_verb(verb: Verb) -> Result<Self, Undecodable> {
+        let command = Self::from_wire(verb)?;
         if let Self::RaiseLevel { level, .. } | Self::Bootstrap { level, .. } = &command {
             level::known(*level)?;
         }
@@ -57,7 +62,7 @@ impl Command {
     pub(crate) fn decode_plain(bytes: &[u8]) -> Result<Self, Undecodable> {
         match verb(bytes)? {
             Verb::Audited(_) | Verb::Receive(_) => Err(Undecodable::field("command")),
-            _ => Self::decode(bytes),
+            plain => Self::from_known_verb(plain),
         }
     }
 }

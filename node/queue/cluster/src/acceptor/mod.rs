@@ -86,13 +86,18 @@ impl Replica {
 impl Acceptor {
     /// Begins a message. Its body goes to every member.
     pub fn begin(&self) -> Draft {
+        self.begin_with(self.replica.members())
+    }
+
+    /// Like [`Self::begin`], for a caller that has already read the members for [`Draft::members`].
+    pub fn begin_with(&self, members: Vec<Member>) -> Draft {
         let id = self.replica.new_id();
         Draft {
             writer: self.replica.bodies().begin(id),
             replica: self.replica.clone(),
             id,
             level: self.replica.level(),
-            members: self.replica.members(),
+            members,
         }
     }
 
@@ -128,7 +133,7 @@ impl Draft {
         self.id
     }
 
-    /// The members when the message began.
+    /// The members when the message began, or its session.
     pub fn members(&self) -> &[Member] {
         &self.members
     }

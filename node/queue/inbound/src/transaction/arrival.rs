@@ -7,6 +7,7 @@ use std::net::IpAddr;
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history::trace_event;
+use holdfast_ledger::Member;
 use holdfast_net::dns::ascii;
 
 use crate::Shared;
@@ -15,6 +16,8 @@ pub(super) struct SessionArrival<'a> {
     shared: &'a Shared,
     client: IpAddr,
     state: ArrivalState,
+    /// The members as they were read at EHLO, until the first message needs them.
+    members: Option<Vec<Member>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,6 +34,7 @@ impl<'a> SessionArrival<'a> {
             shared,
             client,
             state,
+            members: None,
         }
     }
 
@@ -47,6 +51,12 @@ impl<'a> SessionArrival<'a> {
         } else {
             self.record();
         }
+        self.members = Some(members);
+    }
+
+    /// The members for a new message. Most sessions have one message, and so read them only once.
+    pub(super) fn take_members(&mut self) -> Vec<Member> {
+        (self.members.take()).unwrap_or_else(|| self.shared.cluster.members())
     }
 
     pub(super) fn record(&mut self) {

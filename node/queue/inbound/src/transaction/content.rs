@@ -63,7 +63,8 @@ impl Transaction<'_> {
             return rejection;
         }
         let client_name = self.client_name.verified().await;
-        let draft = self.shared.cluster.acceptor().begin();
+        let members = self.arrival.take_members();
+        let draft = self.shared.cluster.acceptor().begin_with(members);
         let id = draft.id();
         let only_recipient = match &self.recipients[..] {
             [one] => Some(one.address.as_str()),

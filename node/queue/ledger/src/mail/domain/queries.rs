@@ -58,8 +58,11 @@ fn domain_record(key: &[u8], value: &[u8], name: Domain) -> Result<DomainRecord,
 /// The record that decides about mail for the name: its own, or that of a parent domain that accepts mail for its
 /// hosts.
 pub fn accepting_domain(kv: &dyn KvRead, name: &Domain) -> Result<Option<DomainRecord>, KvError> {
-    match host::accepting_domain(kv, name)? {
-        Some(accepting) => domain(kv, &accepting),
+    if let Some(own) = domain(kv, name)? {
+        return Ok(Some(own));
+    }
+    match host::accepting_parent(kv, name)? {
+        Some(parent) => domain(kv, &parent),
         None => Ok(None),
     }
 }
