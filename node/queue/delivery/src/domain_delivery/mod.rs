@@ -224,6 +224,7 @@ impl DomainDelivery {
         let mut flushes = state.flushes();
         let mut ticker = Ticker::for_task("delivery");
         loop {
+            state.note_probing(matches!(self.primary, Primary::Down(_)));
             if state.flushes() != flushes {
                 flushes = state.flushes();
                 self.location.looked_at = None;

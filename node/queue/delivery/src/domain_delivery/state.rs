@@ -61,6 +61,8 @@ pub(crate) struct DeliveryState {
     /// When the next mail is due, if none is due now and no session is open.
     idle_until: Mutex<Option<Instant>>,
     is_slot_wanted: AtomicBool,
+    /// The delivery only probes its primary, so new mail gives it nothing to do.
+    is_probing: AtomicBool,
     /// Counts the effects that announced new or requeued mail.
     arrivals: AtomicU64,
 }
@@ -94,6 +96,7 @@ impl DeliveryState {
             hand_over: Mutex::default(),
             idle_until: Mutex::default(),
             is_slot_wanted: AtomicBool::new(false),
+            is_probing: AtomicBool::new(false),
             arrivals: AtomicU64::new(0),
         }
     }
@@ -126,8 +129,17 @@ impl DeliveryState {
 
     /// Like [`Self::on_new_mail`], when new mail is certain.
     pub(crate) fn on_arrival(&self) {
-        self.on_new_mail();
+        self.queue_state().queue.on_new_mail();
         self.arrivals.fetch_add(1, Ordering::Relaxed);
+        self.work.notify_waiters();
+        if !self.is_probing.load(Ordering::SeqCst) {
+            self.wake.notify_one();
+        }
+    }
+
+    /// The delivery calls this before it reads the queue, so that it misses no mail that came without waking it.
+    pub(crate) fn note_probing(&self, is_probing: bool) {
+        self.is_probing.store(is_probing, Ordering::SeqCst);
     }
 
     pub(crate) fn on_requeue(&self) {

@@ -256,6 +256,13 @@ impl Plan {
             .is_some_and(|watched| now < watched.ask_from)
     }
 
+    /// Whether the last decision was to wait for another node's lease, and still holds.
+    pub(crate) fn waits_for_holder(&self, domain: &Domain, lease: Lease, now: Instant) -> bool {
+        self.domains.get(domain).is_some_and(|watched| {
+            !watched.is_free && watched.seen.lease == Some(lease) && now < watched.look_at
+        })
+    }
+
     /// A flush ends the domain's wait.
     pub(crate) fn ask_now(&mut self, domain: &Domain, now: Instant) {
         if let Some(watched) = self.domains.get_mut(domain) {
@@ -482,6 +489,21 @@ mod tests {
         plan.back_off(name.clone(), start);
         plan.wake(None, start);
         assert!(plan.is_postponed(&name, start));
+    }
+
+    #[test]
+    fn a_decision_to_wait_for_the_holder_ends_with_a_renewal_or_the_expiry() {
+        let mut plan = Plan::default();
+        let start = Instant::now();
+        let name = domain("x.y");
+        let [held, renewed] = [10_000, 12_000].map(|until| lease(2, 1, until).unwrap());
+        assert!(!plan.waits_for_holder(&name, held, start));
+        let Wait(until) = decide(&mut plan, start, 0, 0, Some(held)) else {
+            panic!("the lease is not free");
+        };
+        assert!(plan.waits_for_holder(&name, held, start));
+        assert!(!plan.waits_for_holder(&name, renewed, start));
+        assert!(!plan.waits_for_holder(&name, held, until));
     }
 
     #[test]

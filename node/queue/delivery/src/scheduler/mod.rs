@@ -212,11 +212,20 @@ impl Scheduler {
             }
         }
         let now = Instant::now();
-        let is_wanted = |domain: &Domain| !self.plan.is_postponed(domain, now);
+        let is_wanted = |domain: &Domain| self.may_acquire_for_new_mail(domain, now);
         (pending.look).extend(pending.new_mail.into_iter().filter(is_wanted));
         let look = pending.look.union(&pending.flush);
         let domains: Vec<Domain> = look.chain(&pending.requeued).cloned().collect();
         self.consider_all(&domains).await;
+    }
+
+    /// Whether new mail can make this node request the domain's lease.
+    fn may_acquire_for_new_mail(&self, domain: &Domain, now: Instant) -> bool {
+        if self.deliveries.contains_key(domain) || self.plan.is_postponed(domain, now) {
+            return false;
+        }
+        let lease = query::lease(&self.cluster.view(), domain);
+        !matches!(lease, Ok(Some(lease)) if self.plan.waits_for_holder(domain, lease, now))
     }
 
     /// Ends idle deliveries if other domains wait for a slot. Those whose next retry is latest end first.
