@@ -26,7 +26,7 @@ use crate::raft::batches;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Entry, LeaderId, LogId, Payload, Proposal, RaftNode, Types};
-use crate::simulation::host::copy;
+use crate::simulation::disk::{allocated, copy, segments};
 use crate::simulation::template::set_domain;
 use crate::{ProposeError, Replica, WanProfile};
 
@@ -323,18 +323,15 @@ async fn nothing_is_accepted_that_only_half_of_the_voters_have() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_body_whose_file_was_lost_before_its_entry_came_does_not_open_the_gate() {
     let alone = Alone::start().await;
+    let kept = alone.body(b"before the lost end of the segment").await;
     let lost = alone.body(&[b'x'; 5_000]).await;
-    let kept = alone.body(b"so short that it is in no blob file").await;
-    alone.replica.bodies().store().settle();
     alone.close().await;
     let left = tempfile::tempdir().unwrap();
     copy(alone.dir.path(), left.path());
-    for file in std::fs::read_dir(left.path().join("bodies")).unwrap() {
-        let path = file.unwrap().path();
-        if path.extension() == Some("blob".as_ref()) {
-            std::fs::remove_file(path).unwrap();
-        }
-    }
+    let (segment, _) = segments(left.path()).pop_first().unwrap();
+    let bytes = std::fs::read(&segment).unwrap();
+    let at = bytes.windows(64).position(|it| it == [b'x'; 64]).unwrap();
+    std::fs::write(segment, &bytes[..at]).unwrap();
     let alone = Alone::start_again(left).await;
     let is_present = |body: BodyRef| alone.replica.bodies().present(body.id).unwrap();
     assert_eq!([lost, kept].map(is_present), [false, true]);

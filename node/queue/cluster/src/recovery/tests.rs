@@ -22,6 +22,7 @@ use super::merge::{Source, merge};
 use super::offline::{OfflineError, Purpose, Stopped, body_of, read, restore};
 use crate::raft::codec;
 use crate::raft::types::{Entry, LeaderId, LogId};
+use crate::simulation::disk::{has_bodies_family, segments};
 use crate::{Options, now, reopen};
 
 const CONTENT: &[u8] = b"Subject: kept\r\n\r\n";
@@ -262,20 +263,43 @@ async fn a_notification_that_went_while_the_copy_was_made_holds_up_no_restore() 
 }
 
 #[tokio::test]
-async fn a_body_that_rots_is_missing_in_a_copy_and_spoils_nothing_else() {
+async fn a_body_that_rots_or_is_cut_off_is_missing_in_a_copy_and_spoils_nothing_else() {
     let dir = tempfile::tempdir().unwrap();
-    let [sound, rotten] = [1, 2].map(envelope);
-    let copy = copy_of(dir.path(), 1, 7, 50, &[(&sound, true), (&rotten, true)]);
+    let [sound, rotten, cut_off] = [1, 2, 3].map(envelope);
+    let messages = [&sound, &rotten, &cut_off].map(|it| (it, true));
+    let copy = copy_of(dir.path(), 1, 7, 50, &messages);
     let options = options(dir.path());
     restore(&options, &copy, &[], false, Purpose::Recovery)
         .await
         .unwrap();
+    let (segment, len) = segments(&options.data_dir).pop_last().unwrap();
+    let segment = File::options().write(true).open(segment).unwrap();
+    segment.set_len(len - 4096).unwrap();
     let stopped = read(&options).unwrap();
     stopped.bodies.spoil(rotten.id);
     let again = dir.path().join("again");
     stopped.save(&again).unwrap();
     let contents = copy::inspect(File::open(&again).unwrap()).unwrap();
     assert_eq!(contents.bodies, BTreeSet::from([sound.id]));
+}
+
+#[tokio::test]
+async fn a_copy_has_the_bodies_of_an_earlier_release_and_leaves_them_to_that_release() {
+    let dir = tempfile::tempdir().unwrap();
+    let message = envelope(1);
+    let copy = copy_of(dir.path(), 1, 7, 50, &[(&message, true)]);
+    let options = options(dir.path());
+    restore(&options, &copy, &[], false, Purpose::Recovery)
+        .await
+        .unwrap();
+    assert!(has_bodies_family(&options.data_dir));
+    read(&options).unwrap().bodies.downgrade(drop).unwrap();
+
+    let again = dir.path().join("again");
+    read(&options).unwrap().save(&again).unwrap();
+    let contents = copy::inspect(File::open(&again).unwrap()).unwrap();
+    assert_eq!(contents.bodies, BTreeSet::from([message.id]));
+    assert!(!has_bodies_family(&options.data_dir) && segments(&options.data_dir).is_empty());
 }
 
 /// A cluster of five members, of which `voters` vote, in one or two sets.

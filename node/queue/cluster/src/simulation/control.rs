@@ -8,7 +8,8 @@ use holdfast_system::simulated::{Machine, enter};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use super::host::{Host, copy};
+use super::disk::copy;
+use super::host::Host;
 use super::{Shared, Simulation};
 use crate::Replica;
 

@@ -1,7 +1,6 @@
 //! The simulated machines.
 
 use std::cell::Cell;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,31 +139,6 @@ pub(super) fn listener() -> Listener {
     Listener::bind(([0, 0, 0, 0], CLUSTER_PORT).into()).unwrap()
 }
 
-/// RocksDB's own threads may delete a file meanwhile. Then the copy begins again, because the other files have changed.
-pub(crate) fn copy(from: &Path, to: &Path) {
-    while let Err(error) = try_copy(from, to) {
-        assert!(
-            error.kind() == io::ErrorKind::NotFound && from.is_dir(),
-            "{error}"
-        );
-        std::fs::remove_dir_all(to).unwrap();
-    }
-}
-
-fn try_copy(from: &Path, to: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(to)?;
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        let to = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            try_copy(&entry.path(), &to)?;
-        } else {
-            std::fs::copy(entry.path(), to)?;
-        }
-    }
-    Ok(())
-}
-
 /// A temporary directory in memory.
 pub fn scratch() -> tempfile::TempDir {
     tempfile::tempdir_in(scratch_root()).unwrap()
@@ -189,15 +163,4 @@ pub(super) fn step((runtime, machine): &(Runtime, Arc<Machine>), missed: u64, ms
         sleep(Duration::from_millis(ms)).await;
     });
     enter(None);
-}
-
-/// The ledger's current write-ahead log, and its length.
-pub(super) fn wal(dir: &Path) -> Option<(PathBuf, u64)> {
-    let files = std::fs::read_dir(dir.join("ledger")).ok()?;
-    let logs = files.flatten().map(|file| file.path());
-    let last = logs
-        .filter(|path| path.extension().is_some_and(|e| e == "log"))
-        .max()?;
-    let len = std::fs::metadata(&last).ok()?.len();
-    Some((last, len))
 }

@@ -9,8 +9,8 @@
 //! | the scenarios in `tests/` | consensus and the acceptor |
 //! | `stage.rs` and `undisturbed.rs`, for `node/queue/delivery/src/tests/` | these, and the delivery |
 //!
-//! **Real**: openraft, gRPC and HTTP/2; both RocksDB databases with their recovery, poisoned directories and durability
-//! marks.
+//! **Real**: openraft, gRPC and HTTP/2; the segment files; RocksDB with its recovery, poisoned directories and
+//! the durability mark.
 //!
 //! **Simulated**: the wall clock, random bytes and threads that wait for a disk (`node/queue/system`); tokio's clock,
 //! of which each host has its own; sockets and the DNS (`node/queue/net`); the time and the failure of a flush
@@ -23,17 +23,19 @@
 //! The simulation is weaker than real nodes in these points:
 //!
 //! - No TLS, and no reaction of TCP to loss: a lost packet only comes late.
-//! - RocksDB is in a directory in memory, and a crash is a copy of that directory. A power failure keeps flushed
-//!   data, and sometimes a part of the later writes to the ledger's log. Files that RocksDB's own threads write,
-//!   bodies, snapshots and durability marks survive unchanged. So a sync that RocksDB forgets is not noticed.
+//! - The stores are in a directory in memory, and a crash is a copy of that directory (`disk.rs`). A power failure keeps
+//!   flushed data, and sometimes a part of the later writes to the ledger's log and to the segments. So a body may lose
+//!   its chunks, or only its row. Files that RocksDB's own threads write, holes, snapshots and the durability mark
+//!   survive unchanged. So a write that reaches the kernel and is never synced is not noticed.
 //! - RocksDB's own threads use the machine's clock. Nothing in the trace depends on them.
 
 mod control;
 #[cfg(test)]
 mod deliver;
+pub(crate) mod disk;
 mod faults;
 mod history;
-pub(crate) mod host;
+mod host;
 #[cfg(test)]
 mod quiet;
 mod senders;
@@ -55,11 +57,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::raft::divergence;
 use crate::{Replica, StateHash, WanProfile};
+use disk::{copy, copy_torn};
 use faults::Kind;
 pub use faults::Kind as HostFault;
 pub use history::{History, Shared, Story};
 pub use host::{Boot, Program, scratch};
-use host::{Host, bare_replica, copy, machine, step, wal};
+use host::{Host, bare_replica, machine, step};
 pub use senders::{DOMAIN, MAILBOXES, mailbox};
 use senders::{send, send_late};
 use template::Template;
@@ -279,18 +282,9 @@ impl Simulation {
             return;
         };
         let next = self.dir.path().join(format!("{host}-{}", at.life));
-        let flushed = wal(&at.dir);
-        let replica = at.replica.lock().take();
-        if let Some(replica) = replica.filter(|_| tear) {
-            replica.0.store.write_out();
-        }
-        copy(&at.dir, &next);
-        if let (Some((_, before)), Some((path, after))) = (flushed, wal(&next)) {
-            let torn = before + machine.roll() % (after.saturating_sub(before) + 1);
-            if after > before {
-                let file = std::fs::File::options().write(true).open(path).unwrap();
-                file.set_len(torn).unwrap();
-            }
+        match at.replica.lock().take().filter(|_| tear) {
+            Some(replica) => copy_torn(&replica, &machine, &at.dir, &next),
+            None => copy(&at.dir, &next),
         }
         drop(runtime);
         at.exit.lock().take();

@@ -11,7 +11,8 @@ use holdfast_system::simulated::enter;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::host::{copy, listener, machine, member, options, scratch, step};
+use super::disk::copy;
+use super::host::{listener, machine, member, options, scratch, step};
 use super::senders::{DOMAIN, propose};
 use super::{BEGIN, HOSTS};
 use crate::{Identity, Replica, membership};

@@ -60,21 +60,17 @@ async fn a_full_node_gets_the_space_of_deleted_bodies_back() {
     let alone = Alone::start().await;
     let content: &'static [u8] = vec![b'x'; 1 << 20].leak();
     let mut ids = Vec::new();
-    for _ in 0..40 {
+    for _ in 0..6 {
         ids.push(alone.body(content).await.id);
     }
-    let folder = alone.dir.path().join("bodies");
-    let used = || -> u64 {
-        let files = std::fs::read_dir(&folder).unwrap().flatten();
-        // RocksDB deletes files meanwhile.
-        let sizes = files.filter_map(|file| Some(file.metadata().ok()?.len()));
-        sizes.sum()
-    };
-    alone.replica.bodies().store().delete(&ids).unwrap();
-    assert!(used() > 30 * MIB);
+    let used = || allocated(&alone.dir.path().join("bodies"));
+    assert!(used() >= 6 * MIB);
     alone.replica.set_disk_free_min(u64::MAX);
+    for id in ids.into_iter().step_by(3) {
+        alone.replica.bodies().release(id);
+    }
     let until = Instant::now() + Duration::from_secs(30);
-    while used() > 25 * MIB {
+    while used() > 4 * MIB + MIB / 10 {
         assert!(Instant::now() < until, "{} bytes are left", used());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -113,27 +109,6 @@ async fn the_body_of_a_refused_message_is_deleted_when_the_log_says_so() {
     alone.close().await;
 }
 
-/// Otherwise clients that break off large messages would fill the disk for a day.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_pieces_of_a_body_that_breaks_off_are_deleted() {
-    let alone = Alone::start().await;
-    let bodies = alone.replica.bodies();
-    let [long, short] = [2 << 20, 10].map(|bytes| {
-        let id = MessageId::new(crate::raft::clock::now(), crate::random_id());
-        (id, vec![b'x'; bytes])
-    });
-    for (id, content) in [&long, &short] {
-        let mut writer = bodies.begin(*id);
-        writer.write(content.clone().into()).unwrap();
-        drop(writer);
-    }
-    assert_eq!(bodies.ids_of_mail(), [long.0]);
-    assert!(bodies.is_released(long.0) && !bodies.is_released(short.0));
-    bodies.store().delete(&[long.0]).unwrap();
-    assert_eq!(bodies.ids_of_mail(), []);
-    alone.close().await;
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bodies_that_a_peer_begins_and_does_not_end_take_no_memory_without_bounds() {
     let alone = Alone::start().await;
@@ -169,48 +144,47 @@ async fn the_search_deletes_a_body_whose_release_was_missed_and_leaves_the_other
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wipe_ends_though_bodies_without_a_message_cannot_be_read() {
+async fn a_wipe_leaves_no_byte_of_unneeded_bodies_without_holes_and_with_a_damaged_segment() {
+    let whole = |_: &Path| {};
     let gone = |file: &Path| std::fs::remove_file(file).unwrap();
-    let cut = |file: &Path| std::fs::write(file, &std::fs::read(file).unwrap()[..99]).unwrap();
-    let spoiled = |file: &Path| {
-        let mut bytes = std::fs::read(file).unwrap();
-        let end = bytes.len() - 99;
-        (bytes[999..end].iter_mut().step_by(999)).for_each(|byte| *byte ^= 1);
-        std::fs::write(file, bytes).unwrap();
-    };
-    futures::future::join_all([gone, cut, spoiled].map(wipe_after)).await;
+    let cut = |file: &Path| std::fs::write(file, &std::fs::read(file).unwrap()[..9_999]).unwrap();
+    futures::future::join_all([whole, gone, cut].map(wipe_after)).await;
 }
 
-/// The damaged file has a complete body, and one that broke off when the node ended.
+impl Alone {
+    async fn cancelled_body(&self, content: &'static [u8]) {
+        let message = self.body(content).await.id;
+        let cancelled = self.propose(Command::Cancel { message }, 10).await;
+        assert!(matches!(cancelled, Ok(Reply::Cancelled)), "{cancelled:?}");
+    }
+}
+
+/// The damaged segment has a complete body, and one that broke off when the node ended.
 async fn wipe_after(damage: fn(&Path)) {
-    let blob_files = |dir: &Path| -> Vec<_> {
-        let files = std::fs::read_dir(dir.join("bodies")).unwrap();
-        let paths = files.map(|file| file.unwrap().path());
-        (paths.filter(|it| it.extension() == Some("blob".as_ref()))).collect()
-    };
     let alone = Alone::start().await;
+    alone.cancelled_body(&[b'x'; 5_000]).await;
     let store = alone.replica.bodies().store();
-    let complete = alone.body(&[b'x'; 5_000]).await.id;
-    let mut broken_off = store.begin(MessageId(complete.0 + 1));
+    let mut broken_off = store.begin(MessageId::new(crate::now(), 1));
     broken_off.write(vec![b'x'; 600_000].into()).unwrap();
-    store.settle();
-    let [damaged] = &blob_files(alone.dir.path())[..] else {
-        panic!("a flush writes one blob file");
-    };
-    let whole = alone.body(&[b'y'; 5_000]).await;
-    store.settle();
+    store.write_out();
     alone.close().await;
     let left = tempfile::tempdir().unwrap();
     copy(alone.dir.path(), left.path());
-    damage(&(left.path()).join(damaged.strip_prefix(alone.dir.path()).unwrap()));
-    let old = blob_files(left.path());
+    damage(&segments(left.path()).pop_first().unwrap().0);
 
     let alone = Alone::start_again(left).await;
     let bodies = alone.replica.bodies();
+    bodies.store().refuse_holes();
+    alone.cancelled_body(&[b'x'; 5_000]).await;
+    let whole = alone.body(&[b'y'; 5_000]).await;
     assert_eq!(bodies.ids_of_mail().len(), 3);
     alone.replica.wipe().await.unwrap();
-    assert!(!old.iter().any(|file| file.exists()));
+    for segment in segments(alone.dir.path()).into_keys() {
+        let bytes = std::fs::read(&segment).unwrap();
+        assert!(!bytes.windows(16).any(|it| it == [b'x'; 16]), "{segment:?}");
+    }
     assert_eq!(bodies.ids_of_mail(), [whole.id]);
-    assert!(bodies.read(&whole).await.is_ok());
+    let mut reader = bodies.read(&whole).await.unwrap();
+    assert_eq!(reader.next().await.unwrap().unwrap(), [b'y'; 5_000][..]);
     alone.close().await;
 }

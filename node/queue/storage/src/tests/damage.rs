@@ -1,165 +1,95 @@
-//! A compaction meets a changed bit.
+//! Segments that rot, or are lost.
 
-use std::os::unix::fs::FileExt;
+use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
 
 use super::*;
-use crate::Severity;
 
-const BYTES: usize = 3_000;
+/// Each body has two blocks.
+const BYTES: usize = 5_000;
 
-fn oldest_file(dir: &Path, extension: &str) -> PathBuf {
-    let files = std::fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
-    let files = files.filter(|it| it.extension() == Some(extension.as_ref()));
-    files.min().unwrap()
+/// Bodies 1 to 3 are in one segment, and 4 to 6 in the next one.
+fn with_two_segments() -> Stores {
+    let stores = Stores::open(in_memory());
+    (1..=3).for_each(|n| stores.put(n, BYTES));
+    let stores = stores.restart();
+    (4..=6).for_each(|n| stores.put(n, BYTES));
+    stores
 }
 
-/// A negative place counts from the end.
-fn flip(path: &Path, at: i64) {
-    let bytes = std::fs::read(path).unwrap();
-    let at = at.rem_euclid(bytes.len() as i64) as u64;
-    let file = std::fs::File::options().write(true).open(path).unwrap();
-    file.write_all_at(&[bytes[at as usize] ^ 1], at).unwrap();
-}
+type Damage = fn(&Path);
 
-/// Bodies 1 to 10 are in one file, and 11 to 19 in another.
-fn with_two_files(dir: &Path, options: Options, len: usize) -> BodyStore {
-    let store = BodyStore::open(dir, options).unwrap();
-    for bodies in [1..11, 11..20] {
-        bodies.for_each(|n| put_body(&store, n, len, || {}));
-        store.settle();
-    }
-    store
+const FLIPPED: Damage = |path| change_file(path, |bytes| bytes[3 * BLOCK] ^= 1);
+const FLIPPED_IN_PADDING: Damage = |path| change_file(path, |bytes| bytes[2 * BLOCK - 1] ^= 1);
+const ZEROED: Damage = |path| change_file(path, |bytes| bytes[3 * BLOCK..].fill(0));
+const CUT: Damage = |path| change_file(path, |bytes| bytes.truncate(3 * BLOCK));
+const GONE: Damage = |path| std::fs::remove_file(path).unwrap();
+
+/// The bodies for which `check` fails, which must be with this kind of error.
+fn failing(kind: io::ErrorKind, check: impl Fn(u64) -> io::Result<()>) -> Vec<u64> {
+    let errors = (1..=6).filter_map(|n| Some((n, check(n).err()?)));
+    let errors = errors.inspect(|(n, error)| assert_eq!(error.kind(), kind, "body {n}"));
+    errors.map(|(n, _)| n).collect()
 }
 
 #[test]
-fn a_changed_bit_in_any_part_of_a_blob_file_costs_only_the_bodies_there() {
-    // The file's header, a record's header, its key, its value, and the footer's first and last bytes.
-    let places = [(0, 10), (31, 1), (70, 1), (1_000, 1), (-32, 10), (-1, 10)];
-    std::thread::scope(|scope| {
-        for (at, bad) in places {
-            scope.spawn(move || goes_on_after_a_flip(at, bad));
-        }
-    });
-}
+fn damage_costs_only_the_bodies_that_it_hits_and_new_copies_replace_them() {
+    let whole = with_two_segments();
+    for (damage, kind, hit) in [
+        (FLIPPED, InvalidData, &[2][..]),
+        (FLIPPED_IN_PADDING, InvalidData, &[]),
+        (ZEROED, InvalidData, &[2, 3]),
+        (CUT, UnexpectedEof, &[2, 3]),
+        (GONE, NotFound, &[1, 2, 3]),
+    ] {
+        let stores = whole.after_crash();
+        damage(&stores.segments()[0]);
+        stores.bodies.sweep(Sweep::Space).unwrap();
+        assert_eq!(stores.bodies.ids(None, 9).unwrap().len(), 6);
+        assert_eq!(
+            failing(kind, |n| read_body(&stores.bodies, n).map(drop)),
+            hit
+        );
 
-fn goes_on_after_a_flip(at: i64, bad: u64) {
-    let dir = tempfile::tempdir().unwrap();
-    let store = with_two_files(dir.path(), options(), BYTES);
-    let damaged = oldest_file(dir.path(), "blob");
-    flip(&damaged, at);
-    let bytes = content(20, 600_000);
-    let mut begun = store.begin(id(20));
-    begun.write(bytes[..300_000].to_vec().into()).unwrap();
-    std::thread::scope(|scope| {
-        let store = &store;
-        scope.spawn(|| store.move_all().unwrap());
-        for first in [1_000_000, 2_000_000, 3_000_000] {
-            scope.spawn(move || write_until_damage_is_met(store, first));
-        }
-    });
-    begun.write(bytes[300_000..].to_vec().into()).unwrap();
-    let digest = begun.digest();
-    begun.finish(600_000, digest, Result::unwrap);
-    assert_eq!(read_body(&store, 20).unwrap(), bytes);
-
-    let mut found = store.ids(None, usize::MAX).unwrap();
-    found.retain(|id| store.read_rows(*id).is_err());
-    assert_eq!(found, (1..=bad).rev().map(id).collect::<Vec<_>>(), "{at}");
-    store.delete(&found).unwrap();
-    (1..=bad).for_each(|n| put_body(&store, n, BYTES, || {}));
-    store.resume_garbage_collection(u64::MAX).unwrap();
-    store.move_all().unwrap();
-    assert!(!store.has_damaged_blobs(), "{at}");
-    drop(store);
-    let store = BodyStore::open(dir.path(), options()).unwrap();
-    assert!(!damaged.exists() && !store.has_lost_data(), "{at}");
-    for n in 1..20 {
-        assert_eq!(read_body(&store, n).unwrap(), content(n, BYTES));
-    }
-}
-
-fn write_until_damage_is_met(store: &BodyStore, first: u64) {
-    let mut next = first;
-    let until = Instant::now() + Duration::from_secs(60);
-    while !store.has_damaged_blobs() {
-        assert!(Instant::now() < until, "no compaction has failed");
-        let (done, is_done) = mpsc::channel();
-        put_body(store, next, BYTES, move || done.send(()).unwrap());
-        is_done.recv_timeout(Duration::from_secs(60)).unwrap();
-        next += 1;
-    }
-    for n in first..next {
-        assert_eq!(read_body(store, n).unwrap(), content(n, BYTES));
+        // The node deletes some bad copies first, and writes others again.
+        stores.delete(&hit[..hit.len().min(1)]);
+        hit.iter().for_each(|n| stores.put(*n, BYTES));
+        stores.bodies.sweep(Sweep::Erasure).unwrap();
+        stores.expect_space_of([BYTES; 6]);
+        (1..=6).for_each(|n| stores.expect(n, BYTES));
     }
 }
 
 #[test]
-fn a_store_without_writes_notices_that_its_garbage_collection_has_met_a_changed_bit() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = with_two_files(dir.path(), options(), BYTES);
-    flip(&oldest_file(dir.path(), "blob"), 1_000);
-    store.delete(&(2..19).map(id).collect::<Vec<_>>()).unwrap();
-    store.reclaim(u64::MAX).unwrap();
-    let until = Instant::now() + Duration::from_secs(60);
-    while !store.has_damaged_blobs() {
-        assert!(Instant::now() < until, "no compaction has failed");
-        store.plan_garbage_collection().unwrap();
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    assert_eq!(read_body(&store, 19).unwrap(), content(19, BYTES));
-}
-
-#[test]
-fn a_changed_bit_in_a_table_file_asks_for_one_start_and_poisons_nothing() {
-    let dir = tempfile::tempdir().unwrap();
-    let (end, ended) = mpsc::channel();
-    let noting = Options {
-        fatal: Arc::new(move |why| end.send(why).unwrap()),
-        ..options()
-    };
-    // Bodies of this size are in the table files.
-    let store = with_two_files(dir.path(), noting, 400);
-    flip(&oldest_file(dir.path(), "sst"), 100);
-    store.empty_cache();
-    assert!(store.move_all().and_then(|()| store.move_all()).is_err());
-    assert_eq!(
-        Severity::from_error(&ended.try_recv().unwrap()),
-        Severity::Restarts
-    );
-    drop(store);
-
-    let store = BodyStore::open(dir.path(), options()).unwrap();
-    assert!(store.has_damaged_table() && store.has_lost_data());
-    for _ in 0..6 {
-        put_body(&store, 1, 400, || {});
-        store.settle();
-    }
-    assert!(store.reclaim(u64::MAX).is_err() && store.rewrite_keys(u64::MAX).is_err());
-    store.plan_garbage_collection().unwrap();
-    for n in [1, 19] {
-        assert_eq!(read_body(&store, n).unwrap(), content(n, 400));
+fn the_check_after_a_start_finds_short_and_lost_segments_and_zeros_in_the_newest() {
+    let whole = with_two_segments();
+    for (segment, damage, kind, found) in [
+        (0, CUT, UnexpectedEof, &[2, 3][..]),
+        (0, GONE, NotFound, &[1, 2, 3]),
+        (1, ZEROED, InvalidData, &[5, 6]),
+        (1, GONE, NotFound, &[4, 5, 6]),
+        // The check reads no older segment. That is the work of the scrub.
+        (0, FLIPPED, InvalidData, &[]),
+    ] {
+        let copy = as_if_killed(whole.dir.path());
+        damage(&files(&copy.path().join("bodies"), "segment")[segment]);
+        let stores = Stores::open(copy);
+        let check = |n| stores.bodies.reader(id(n))?.check_files();
+        assert_eq!(failing(kind, check), found);
     }
 }
 
+/// Otherwise the rows of the lost bodies would name the chunks of new ones, and their deletion would free those.
 #[test]
-fn a_store_that_an_earlier_release_has_poisoned_for_a_changed_bit_opens() {
-    let dir = tempfile::tempdir().unwrap();
-    let why = "a write in /d/bodies failed: Corruption: Blob CRC mismatch";
-    crate::poison(dir.path(), why);
-    assert!(BodyStore::open(dir.path(), options()).is_ok());
-}
-
-#[test]
-fn a_closed_store_frees_a_half_written_blob_file_and_keeps_a_damaged_one_that_it_needs() {
-    let dir = tempfile::tempdir().unwrap();
-    drop(with_two_files(dir.path(), options(), BYTES));
-    flip(&oldest_file(dir.path(), "blob"), -1);
-    let names = || {
-        let files = std::fs::read_dir(dir.path()).unwrap();
-        std::collections::BTreeSet::from_iter(files.map(|it| it.unwrap().file_name()))
-    };
-    let before = names();
-    std::fs::write(dir.path().join("000099.blob"), content(1, BYTES)).unwrap();
-    crate::delete_unfinished_blobs(dir.path()).unwrap();
-    assert_eq!(names(), before);
+fn the_number_of_a_lost_segment_is_not_used_again() {
+    let stores = with_two_segments();
+    let lost = stores.segments().pop().unwrap();
+    let dir = stores.close();
+    GONE(&lost);
+    let stores = Stores::open(dir);
+    stores.put(7, BYTES);
+    stores.delete(&[4, 5, 6]);
+    stores.expect(7, BYTES);
+    assert!(!lost.exists());
+    let is_earlier = |n| stores.bodies.is_from_earlier_run(id(n)).unwrap();
+    assert_eq!([1, 7].map(is_earlier), [true, false]);
 }

@@ -34,18 +34,47 @@ fn a_vote_is_in_the_files_and_synced_when_it_is_called_durable() {
 
 #[test]
 fn a_body_is_in_the_files_and_synced_when_it_is_called_durable() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = BodyStore::open(dir.path(), options()).unwrap();
-    let synced = store.counter("rocksdb.wal.synced");
+    let stores = Stores::new();
+    // The first body creates the column family, for which RocksDB may sync by itself.
+    stores.put(1, 1_000);
+    let synced = stores.ledger.counter("rocksdb.wal.synced");
     let (tx, rx) = mpsc::channel();
-    let path = dir.path().to_owned();
-    put_body(&store, 1, 1000, move || {
-        tx.send(as_if_killed(&path)).unwrap()
+    let path = stores.dir.path().to_owned();
+    let mut writer = stores.write(2, 300_000);
+    let digest = writer.digest();
+    writer.finish(300_000, digest, move |result| {
+        result.unwrap();
+        tx.send(as_if_killed(&path)).unwrap();
     });
-    let killed = rx.recv().unwrap();
-    let copy = BodyStore::open(killed.path(), options()).unwrap();
-    assert_eq!(read_body(&copy, 1).unwrap(), content(1, 1000));
-    assert!(store.counter("rocksdb.wal.synced") > synced);
+    Stores::open(rx.recv().unwrap()).expect(2, 300_000);
+    assert!(stores.ledger.counter("rocksdb.wal.synced") > synced);
+}
+
+#[test]
+fn the_flush_of_an_entry_covers_the_row_of_its_body() {
+    let stores = Stores::new();
+    finish_before_entry(stores.write(1, 1_000), 1_000);
+    stores.expect(1, 1_000);
+    stores.after_crash().expect_absent(1);
+    append(&stores.ledger, 0..1);
+    stores.after_crash().expect(1, 1_000);
+}
+
+#[test]
+fn a_body_has_no_row_before_its_chunks_are_synced() {
+    let stores = Stores::new();
+    let held = stores.hold_flushes();
+    let (done, result) = callback();
+    let mut writer = stores.write(1, 300_000);
+    let digest = writer.digest();
+    writer.finish_before_entry(300_000, digest, done);
+    append(&stores.ledger, 0..1);
+    stores.expect_absent(1);
+    stores.after_crash().expect_absent(1);
+    assert!(result.try_recv().is_err());
+    drop(held);
+    result.recv().unwrap().unwrap();
+    stores.expect(1, 300_000);
 }
 
 #[test]
@@ -195,7 +224,7 @@ fn whatever_was_done_to_a_file_the_log_is_whole_or_the_damage_is_noticed() {
             Err(_) => refused += 1,
             // Damage within a table is found when the row is read.
             Ok(store) => match store.log_limited(0, u64::MAX, usize::MAX) {
-                Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::InvalidData),
+                Err(error) => assert_eq!(error.kind(), io::ErrorKind::InvalidData),
                 Ok(rows) => {
                     unharmed += 1;
                     let found: Vec<u64> = rows.into_iter().map(|(index, _)| index).collect();

@@ -63,12 +63,12 @@ fn reporting_options() -> (Options, Arc<Mutex<Vec<String>>>) {
     (options, reported)
 }
 
-fn full() -> std::io::Error {
-    std::io::Error::other("IO error: While appending to file: 000004.log: Disk quota exceeded")
+fn full() -> io::Error {
+    io::Error::other("IO error: While appending to file: 000004.log: Disk quota exceeded")
 }
 
-fn lost() -> std::io::Error {
-    std::io::Error::other("IO error: Input/output error: While fsync: 000004.log")
+fn lost() -> io::Error {
+    io::Error::other("IO error: Input/output error: While fsync: 000004.log")
 }
 
 const AFTERMATHS: [&str; 2] = [
@@ -76,17 +76,14 @@ const AFTERMATHS: [&str; 2] = [
     "IO error: Seen error. Skip writing buffer.",
 ];
 
-fn aftermath() -> std::io::Error {
-    std::io::Error::other(AFTERMATHS[0])
+fn aftermath() -> io::Error {
+    io::Error::other(AFTERMATHS[0])
 }
 
 #[test]
 fn a_write_after_an_error_is_known_by_its_words() {
     for text in AFTERMATHS {
-        assert!(
-            crate::is_secondary_error(&std::io::Error::other(text)),
-            "{text}"
-        );
+        assert!(crate::is_secondary_error(&io::Error::other(text)), "{text}");
     }
     assert!(!crate::is_secondary_error(&lost()));
 }
@@ -100,6 +97,27 @@ fn a_failed_write_poisons_the_directory_but_a_full_disk_does_not() {
         assert_eq!(crate::refuse_poisoned(dir.path()).is_err(), poisoned);
         assert_eq!(reported.lock().len(), 1, "the process ends either way");
     }
+}
+
+#[test]
+fn a_failed_write_to_a_segment_is_never_retried() {
+    let (reporting, reported) = reporting_options();
+    let stores = Stores::open_with(tempfile::tempdir().unwrap(), reporting);
+    let obstacle = stores.folder().join("00000001.segment");
+    std::fs::create_dir(&obstacle).unwrap();
+    assert!(finish(stores.write(1, 5_000), 5_000).is_err());
+    assert!(!reported.lock().is_empty(), "the process ends");
+
+    // The disk would work again.
+    std::fs::remove_dir(&obstacle).unwrap();
+    assert!(finish(stores.write(2, 5_000), 5_000).is_err());
+    assert!(stores.bodies.sweep(Sweep::Space).is_err());
+    assert_eq!(stores.segments().len(), 0);
+    (1..=2).for_each(|n| stores.expect_absent(n));
+
+    let again = BodyStore::open(&stores.folder(), stores.ledger.clone(), options());
+    let error = again.err().unwrap();
+    assert!(matches!(error, StoreError::Poisoned { .. }), "{error}");
 }
 
 /// Otherwise a node would stay poisoned for ever because its disk was full once.

@@ -3,23 +3,30 @@
 
 mod bodies;
 mod damage;
+mod downgrade;
 mod durability;
 mod failures;
+mod model;
+mod moving;
+mod old_store;
 mod power_cuts;
 mod rewriting;
+mod space;
+mod stores;
 mod views;
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_ledger::{Kv, KvRead};
 use holdfast_mail::{MessageId, Timestamp};
 use parking_lot::Mutex;
 
-use crate::{BodyStore, FlushTimes, Options, Store, StoreError};
+use crate::{BodyStore, CHUNK_BYTES, FlushTimes, Options, Store, StoreError, Sweep};
+use stores::*;
 
 fn options() -> Options {
     Options {
@@ -184,7 +191,7 @@ fn a_replaced_state_is_whole_and_an_interrupted_one_changes_nothing() {
     };
     let torn = (0..3000u32)
         .map(|n| Ok((n.to_be_bytes().to_vec(), vec![])))
-        .chain([Err(std::io::Error::other("the snapshot is cut short"))]);
+        .chain([Err(io::Error::other("the snapshot is cut short"))]);
     assert!(store.replace_state(torn, &[]).is_err());
     drop(store);
     let store = open(dir.path());
@@ -207,38 +214,6 @@ fn a_replaced_state_is_whole_and_an_interrupted_one_changes_nothing() {
     assert_eq!(store.meta(b"applied").unwrap().unwrap(), b"9");
 }
 
-fn id(n: u64) -> MessageId {
-    MessageId::new(Timestamp(n), n.into())
-}
-
-fn content(n: u64, len: usize) -> Vec<u8> {
-    (0..len)
-        .map(|place| (place as u64 * 31 + n * 7) as u8)
-        .collect()
-}
-
-fn put_body(store: &BodyStore, n: u64, len: usize, done: impl FnOnce() + Send + 'static) {
-    let bytes = content(n, len);
-    let mut writer = store.begin(id(n));
-    for piece in bytes.chunks(70_000) {
-        writer.write(piece.to_vec().into()).unwrap();
-    }
-    let digest = writer.digest();
-    writer.finish(bytes.len() as u64, digest, move |result| {
-        result.unwrap();
-        done();
-    });
-}
-
-fn read_body(store: &BodyStore, n: u64) -> std::io::Result<Vec<u8>> {
-    let mut reader = store.reader(id(n))?;
-    let mut bytes = Vec::new();
-    while let Some(chunk) = reader.next()? {
-        bytes.extend_from_slice(&chunk);
-    }
-    Ok(bytes)
-}
-
 /// A number of RocksDB's own statistics.
 pub(crate) fn counter(statistics: Result<Option<String>, rocksdb::Error>, name: &str) -> u64 {
     let statistics = statistics.unwrap().unwrap();
@@ -249,14 +224,27 @@ pub(crate) fn counter(statistics: Result<Option<String>, rocksdb::Error>, name: 
 
 /// A copy of the directory, as if the process had been killed now. It begins again if RocksDB deletes a file meanwhile.
 fn as_if_killed(dir: &Path) -> tempfile::TempDir {
-    let copy = tempfile::tempdir().unwrap();
-    for file in std::fs::read_dir(dir).unwrap().map(Result::unwrap) {
-        if let Err(error) = std::fs::copy(file.path(), copy.path().join(file.file_name())) {
-            assert!(!file.path().exists(), "{error}");
-            return as_if_killed(dir);
-        }
+    let copy = tempfile::tempdir_in(dir.parent().unwrap()).unwrap();
+    if copy_files(dir, copy.path()) {
+        copy
+    } else {
+        as_if_killed(dir)
     }
-    copy
+}
+
+/// Returns false if a file has gone meanwhile.
+fn copy_files(from: &Path, to: &Path) -> bool {
+    std::fs::create_dir_all(to).unwrap();
+    let mut files = std::fs::read_dir(from).unwrap().map(Result::unwrap);
+    files.all(|file| {
+        let (from, to) = (file.path(), to.join(file.file_name()));
+        if from.is_dir() {
+            return copy_files(&from, &to);
+        }
+        let copied = std::fs::copy(&from, to);
+        assert!(copied.is_ok() || !from.exists(), "{copied:?}");
+        copied.is_ok()
+    })
 }
 
 /// Set in the child of [`what_was_called_durable_survives_kill_9`].
@@ -308,7 +296,7 @@ fn what_was_called_durable_survives_kill_9() {
                 .filter_map(|line| line.rsplit_once(kind)?.1.trim().parse().ok())
                 .max()
         };
-        let store = open(&dir.path().join("ledger"));
+        let (store, bodies) = open_in(dir.path(), options());
         let entry = last("durable-entry ").unwrap();
         assert!(
             store.log_bounds().unwrap().unwrap().1 >= entry,
@@ -316,7 +304,6 @@ fn what_was_called_durable_survives_kill_9() {
         );
         assert_eq!(indexes(&store).first(), Some(&0));
         if let Some(body) = last("durable-body ") {
-            let bodies = BodyStore::open(&dir.path().join("bodies"), options()).unwrap();
             for n in 0..=body {
                 assert_eq!(
                     read_body(&bodies, n).unwrap(),
@@ -330,8 +317,7 @@ fn what_was_called_durable_survives_kill_9() {
 
 /// Appends entries until it is killed, and reports which are durable.
 fn child(dir: &Path) -> ! {
-    let store = open(&dir.join("ledger"));
-    let bodies = BodyStore::open(&dir.join("bodies"), options()).unwrap();
+    let (store, bodies) = open_in(dir, options());
     let mut index = store.log_bounds().unwrap().map_or(0, |(_, last)| last + 1);
     let mut body = bodies
         .ids(None, usize::MAX)
@@ -339,7 +325,7 @@ fn child(dir: &Path) -> ! {
         .len()
         .saturating_sub(1) as u64;
     let report = |text: String| {
-        let mut out = std::io::stdout().lock();
+        let mut out = io::stdout().lock();
         // If the parent is gone, this process ends soon too.
         let _gone = writeln!(out, "{text}").and_then(|()| out.flush());
     };
@@ -353,8 +339,12 @@ fn child(dir: &Path) -> ! {
             .unwrap();
         index += 1;
         let n = body;
-        put_body(&bodies, n, 10_000, move || {
-            report(format!("durable-body {n}"))
+        let mut writer = bodies.begin(id(n));
+        writer.write(content(n, 10_000).into()).unwrap();
+        let digest = writer.digest();
+        writer.finish(10_000, digest, move |result| {
+            result.unwrap();
+            report(format!("durable-body {n}"));
         });
         body += 1;
         std::thread::sleep(Duration::from_micros(300));

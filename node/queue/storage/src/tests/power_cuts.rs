@@ -1,4 +1,4 @@
-//! Logs as a power cut leaves them.
+//! Logs and segments as a power cut leaves them.
 
 use super::*;
 
@@ -146,50 +146,40 @@ fn a_log_that_lost_pages_that_were_durable_keeps_the_node_from_voting() {
 }
 
 #[test]
-fn bodies_open_after_a_power_cut_that_left_zeros_or_a_gap() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = BodyStore::open(dir.path(), options()).unwrap();
-    let (tx, rx) = mpsc::channel();
-    put_body(&store, 1, LONG, move || tx.send(()).unwrap());
-    rx.recv().unwrap();
-    let log = wal(dir.path());
-    let synced = log.metadata().unwrap().len() as usize;
-    let mut writer = store.begin(id(2));
-    writer.write(content(2, 700_000).into()).unwrap();
-    store.write_out();
-    let whole = std::fs::read(&log).unwrap();
-    for border in [synced, synced + 512, synced + 40_000, whole.len() - 4096] {
-        let border = border.next_multiple_of(512);
-        for end in [border + 4096, whole.len()] {
-            let gap = border..end.min(whole.len());
-            let killed = with_gap(dir.path(), &log, gap.clone());
-            let store = BodyStore::open(killed.path(), options()).unwrap();
-            assert_eq!(read_body(&store, 1).unwrap(), content(1, LONG), "{gap:?}");
-        }
-    }
-}
+fn a_torn_write_to_a_segment_harms_only_bodies_that_were_not_acknowledged() {
+    let stores = Stores::open(in_memory());
+    stores.put(1, LONG);
+    let segment = stores.segments().remove(0);
+    let synced = std::fs::read(&segment).unwrap();
+    let _held = stores.hold_flushes();
+    let mut writer = stores.write(2, 300_000);
+    let digest = writer.digest();
+    writer.finish(300_000, digest, drop);
+    stores.bodies.write_out();
+    stores.ledger.write_out();
+    let whole = std::fs::read(&segment).unwrap();
+    assert!(whole.len() > synced.len() + 300_000);
+    // A disk may tear any block that it writes, so the write must begin in a new one.
+    assert!(synced.len().is_multiple_of(BLOCK) && whole.starts_with(&synced));
 
-#[test]
-fn a_gap_in_bodies_that_were_synced_is_damage() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = BodyStore::open(dir.path(), options()).unwrap();
-    let log = wal(dir.path());
-    let size = || log.metadata().unwrap().len() as usize;
-    let synced = [1, 2].map(|number| {
-        let (tx, rx) = mpsc::channel();
-        put_body(&store, number, LONG, move || tx.send(()).unwrap());
-        rx.recv().unwrap();
-        size()
-    });
-    let mut writer = store.begin(id(3));
-    writer.write(content(3, 700_000).into()).unwrap();
-    store.write_out();
-    for page in (synced[0].next_multiple_of(4096)..synced[1] - 4096).step_by(16_384) {
-        let killed = with_gap(dir.path(), &log, page..page + 4096);
-        let error = BodyStore::open(killed.path(), options()).err().unwrap();
-        assert!(
-            matches!(error, StoreError::Damaged { .. }),
-            "{page}: {error}"
-        );
+    let tears: [fn(&mut Vec<u8>, usize); 3] = [
+        |bytes, at| bytes.truncate(at),
+        |bytes, at| bytes[at..].fill(0),
+        |bytes, at| bytes[at..at + 512].fill(0x55),
+    ];
+    for tear in tears {
+        for at in [synced.len(), synced.len() + 512, whole.len() - BLOCK] {
+            let killed = as_if_killed(stores.dir.path());
+            let torn = files(&killed.path().join("bodies"), "segment").remove(0);
+            change_file(&torn, |bytes| tear(bytes, at));
+            let after = Stores::open(killed);
+            after.bodies.reader(id(1)).unwrap().check_files().unwrap();
+            after.expect_absent(2);
+            after.put(2, 300_000);
+            after.bodies.sweep(Sweep::Space).unwrap();
+            after.expect(1, LONG);
+            after.expect(2, 300_000);
+            after.expect_only_bytes_of([(1, LONG), (2, 300_000)]);
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Neither state nor log nor disk grow with the age of a cluster.
 
-use std::path::Path;
+use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_ledger::{Command, SWEEP_ANSWERS_MAX, query};
@@ -8,6 +8,7 @@ use holdfast_mail::{Domain, MessageId};
 
 use super::catch_up::deliver;
 use crate::Replica;
+use crate::simulation::disk::allocated;
 use crate::simulation::faults::Kind;
 use crate::simulation::quiet::{DOMAIN, undelivered};
 use crate::simulation::senders::propose;
@@ -22,6 +23,9 @@ const HOUR_MS: u64 = 3_600_000;
 /// The mail of a day, and the size of each message.
 const MESSAGES: usize = 20;
 const MESSAGE_BYTES: usize = 50_000;
+
+/// The disk space of a self-test's body.
+const SELF_TEST_BYTES: u64 = 4096;
 
 /// What a host keeps.
 #[derive(Debug)]
@@ -45,6 +49,7 @@ fn after_a_month_of_mail_state_and_disk_are_as_small_as_before() {
     for day in 4..34 {
         simulation.day_of_mail(&template, day);
     }
+    let busy = simulation.kept(0);
     // More than one step of a sweep checks.
     let cached = simulation.on(0, 90_000, |replica| async move {
         let answers =
@@ -52,14 +57,14 @@ fn after_a_month_of_mail_state_and_disk_are_as_small_as_before() {
         join_all(answers).await.iter().all(Result::is_ok)
     });
     assert_eq!(cached, Some(true));
-    let busy = simulation.kept(0);
     simulation.rest(36);
     simulation.an_hour_passes();
     let after: Vec<Kept> = (0..HOSTS).map(|host| simulation.kept(host)).collect();
     simulation.end();
 
-    let month = (30 * MESSAGES * MESSAGE_BYTES) as u64;
-    assert!(busy.body_bytes > month / 2, "{busy:?}");
+    // The bodies of the last minute are still there.
+    let days = (10 * MESSAGES * MESSAGE_BYTES) as u64;
+    assert!(busy.body_bytes > days, "{busy:?}");
     for after in after {
         let both = format!("{before:?} before, {after:?} after");
         // Fingerprints have a table of fixed size, and usage and the verify cache a row for the domain.
@@ -67,7 +72,8 @@ fn after_a_month_of_mail_state_and_disk_are_as_small_as_before() {
         assert!(after.entries <= 2 * SNAPSHOT_EVERY, "{both}");
         assert_eq!((after.bodies, after.snapshot_bytes), (0, 0), "{both}");
         assert!(after.with_self_tests <= 3 * HOSTS, "{both}");
-        assert!(after.body_bytes <= before.body_bytes, "{both}");
+        let self_tests = after.with_self_tests as u64 * SELF_TEST_BYTES;
+        assert!(after.body_bytes <= self_tests, "{both}");
     }
 }
 
@@ -86,6 +92,25 @@ fn a_quiet_node_deletes_a_body_whose_message_was_never_proposed() {
     simulation.an_hour_passes();
     assert_eq!(bodies(&simulation), [0; HOSTS]);
     simulation.end();
+}
+
+/// Otherwise clients that break off large messages would fill the disks.
+#[test]
+fn the_space_of_a_body_that_breaks_off_returns_on_all_nodes() {
+    const MIB: u64 = 1 << 20;
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, SEED);
+    simulation.on(0, 0, |replica| async move {
+        let mut body = replica.bodies().begin(MessageId::new(crate::now(), 7));
+        body.write(vec![b'x'; 4 << 20].into()).unwrap();
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    });
+    let used = |it: &Simulation, host: usize| allocated(&it.hosts[host].dir.join("bodies"));
+    assert!(simulation.until(5_000, |it| (0..HOSTS).all(|host| used(it, host) > MIB)));
+    assert!(simulation.until(15_000, |it| {
+        (0..HOSTS).all(|host| used(it, host) < MIB / 10)
+    }));
+    simulation.ends_well();
 }
 
 #[test]
@@ -172,16 +197,8 @@ impl Simulation {
                 .ids(None, usize::MAX)
                 .unwrap()
                 .len(),
-            body_bytes: bytes(&dir.join("bodies")),
-            snapshot_bytes: bytes(&dir.join("snapshots")),
+            body_bytes: allocated(&dir.join("bodies")),
+            snapshot_bytes: allocated(&dir.join("snapshots")),
         }
     }
-}
-
-fn bytes(dir: &Path) -> u64 {
-    // RocksDB may delete a file meanwhile.
-    let files = std::fs::read_dir(dir)
-        .unwrap()
-        .filter_map(|file| file.ok()?.metadata().ok());
-    files.map(|file| file.len()).sum()
 }

@@ -1,33 +1,50 @@
-//! Clusters whose data is of an older release. `cluster-tests/releases/` has real data; here only the level is old.
+//! Clusters whose data is of an older release. `cluster-tests/releases/` has real data; here only the level and
+//! the store of the bodies are old.
 
 use std::sync::Arc;
 
 use holdfast_ledger::{Kv, level, query};
 use holdfast_mail::BodyRef;
-use holdfast_storage::Store;
+use holdfast_storage::{BodyStore, Store};
 use holdfast_system::simulated::mix;
 
 use crate::StateHash;
 use crate::conversion::log_tail;
+use crate::simulation::disk::has_bodies_family;
 use crate::simulation::template::{Template, template};
 use crate::simulation::{HOSTS, Simulation};
 
 /// The key of the level's row, and its value for level 9.
 const OLD_LEVEL: (&[u8], &[u8]) = (&[0x50], &[8, 9]);
 
+fn store_options() -> holdfast_storage::Options {
+    holdfast_storage::Options {
+        fatal: Arc::new(|why| panic!("{why}")),
+        flush_times: Default::default(),
+        failures: Default::default(),
+    }
+}
+
 impl Simulation {
     fn stopped_store(&self, host: usize) -> Store {
-        let options = holdfast_storage::Options {
-            fatal: Arc::new(|why| panic!("{why}")),
-            flush_times: Default::default(),
-            failures: Default::default(),
-        };
-        Store::open(&self.hosts[host].dir.join("ledger"), options).unwrap()
+        Store::open(&self.hosts[host].dir.join("ledger"), store_options()).unwrap()
     }
 
-    /// Stops the host, and gives its state an old level. It may then copy a state whose bodies it lacks.
+    fn stopped_bodies(&self, host: usize) -> BodyStore {
+        let ledger = Arc::new(self.stopped_store(host));
+        BodyStore::open(
+            &self.hosts[host].dir.join("bodies"),
+            ledger,
+            store_options(),
+        )
+        .unwrap()
+    }
+
+    /// Stops the host, and gives it old bodies and an old level. It may then copy a state whose bodies it lacks.
     fn make_old(&mut self, host: usize) {
         self.power_off(host);
+        let downgraded = self.stopped_bodies(host).downgrade(drop).unwrap();
+        assert_eq!(downgraded.unreadable, []);
         let store = self.stopped_store(host);
         let mut rows = store.batch();
         rows.put(OLD_LEVEL.0, OLD_LEVEL.1);
@@ -57,9 +74,10 @@ impl Simulation {
 
     fn works_with(mut self, bodies: &[BodyRef]) {
         let has_all = |it: &Self, host| {
-            it.replica(host)
-                .is_some_and(|replica| replica.has_quorum() && replica.is_current())
-                && bodies.iter().all(|body| it.has(host, body))
+            it.replica(host).is_some_and(|replica| {
+                let has_moved = replica.bodies().store().old_bytes().is_none();
+                replica.has_quorum() && replica.is_current() && has_moved
+            }) && (bodies.iter()).all(|body| it.has(host, body) && it.can_read(host, body))
         };
         assert!(self.until(60_000, |it| (0..HOSTS).all(|host| has_all(it, host))));
         assert!(self.offer(0, 1_000).is_some());
@@ -117,6 +135,10 @@ fn nodes_change_nothing_until_all_members_are_there_and_keep_no_old_entry_afterw
         others.for_each(|host| simulation.power_off(host));
     }
     assert_eq!([0, 1, 2].map(|host| data(&simulation, host)), before);
+    for host in &simulation.hosts {
+        let is_changed = has_bodies_family(&host.dir);
+        assert!(!is_changed, "the earlier release would refuse to start");
+    }
 
     (0..HOSTS).for_each(|host| simulation.power_on(host));
     assert!(simulation.until(20_000, |it| {

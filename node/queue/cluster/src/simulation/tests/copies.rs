@@ -1,4 +1,4 @@
-//! Bodies that rot or vanish: on one node, and on all that answer.
+//! Bodies that rot, tear or vanish: on one node, and on all that answer.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use holdfast_ledger::query;
 use holdfast_mail::{BodyRef, Domain, MessageId};
 use parking_lot::Mutex;
 
-use crate::simulation::Simulation;
 use crate::simulation::quiet::{DOMAIN, undelivered};
 use crate::simulation::template::template;
+use crate::simulation::{HOSTS, Simulation};
 
 /// Longer than any scenario.
 const FOR_EVER_MS: u64 = 10_000_000;
@@ -28,14 +28,14 @@ type Answer = Arc<Mutex<Option<bool>>>;
 
 impl Simulation {
     /// Whether the host can read the body.
-    fn can_read(&self, host: usize, body: &BodyRef) -> bool {
+    pub(super) fn can_read(&self, host: usize, body: &BodyRef) -> bool {
         let Some(replica) = self.replica(host) else {
             return false;
         };
         let Ok(mut reader) = replica.bodies().store().reader(body.id) else {
             return false;
         };
-        reader.next().is_ok()
+        std::iter::from_fn(|| reader.next().transpose()).all(|chunk| chunk.is_ok())
     }
 
     fn spoil(&mut self, host: usize, id: MessageId) {
@@ -83,6 +83,37 @@ fn the_scrub_replaces_a_rotten_copy_that_nothing_has_asked_for() {
 }
 
 #[test]
+fn power_cuts_that_tear_segments_and_lose_rows_harm_no_acknowledged_body() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 2);
+    let accepted: Arc<Mutex<Vec<BodyRef>>> = Arc::default();
+    for round in 0..5 {
+        let before = accepted.lock().len();
+        for (host, bytes) in (0..HOSTS).flat_map(|host| [(host, 1_000), (host, 300_000)]) {
+            let accepted = accepted.clone();
+            simulation.on(host, 0, move |replica| async move {
+                while let Some(body) = undelivered(replica.clone(), bytes).await {
+                    accepted.lock().push(body);
+                }
+            });
+        }
+        // The power fails just after an acknowledgement, while the other messages are at different steps.
+        assert!(simulation.until(10_000, |_| accepted.lock().len() > before + 2 * round));
+        (0..HOSTS).for_each(|host| simulation.crash(host, 100, true));
+        simulation = simulation.settle();
+        let bodies = accepted.lock().clone();
+        let has_all = |it: &Simulation, host| bodies.iter().rev().all(|body| it.has(host, body));
+        assert!(simulation.until(10_000, |it| (0..HOSTS).all(|host| has_all(it, host))));
+        for host in 0..HOSTS {
+            assert!(bodies.iter().all(|body| simulation.can_read(host, body)));
+            let report = simulation.replica(host).unwrap().bodies().report();
+            assert_eq!(report.found_bad, 0, "a row names chunks that were torn");
+        }
+    }
+    simulation.ends_well();
+}
+
+#[test]
 fn a_distant_node_fetches_in_bulk_what_it_has_missed_and_what_it_has_lost() {
     // With the odd seed, the node gets a snapshot.
     for seed in [2, 3] {
@@ -95,7 +126,8 @@ fn a_distant_node_fetches_in_bulk_what_it_has_missed_and_what_it_has_lost() {
             simulation.offer(leader, 7).unwrap();
         }
         let has_all = |it: &Simulation| {
-            it.replica(away).is_some() && bodies.iter().rev().all(|body| it.has(away, body))
+            let has = |body| it.can_read(away, body) && it.has(away, body);
+            bodies.iter().rev().all(has)
         };
         simulation.hosts[away].up_at = 0;
         assert!(simulation.until(BULK_MS_MAX, has_all), "seed {seed}");

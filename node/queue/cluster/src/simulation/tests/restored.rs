@@ -8,7 +8,7 @@ use holdfast_ledger::Kv;
 use crate::incidents;
 use crate::raft::{codec, divergence, follower};
 use crate::simulation::Simulation;
-use crate::simulation::host::copy;
+use crate::simulation::disk::copy;
 use crate::simulation::template::template;
 
 const FOR_LONG: u64 = 3_600_000;
