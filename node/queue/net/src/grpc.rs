@@ -55,6 +55,11 @@ const KEEPALIVE_TIME_MAX: Duration = Duration::from_secs(20);
 pub const STREAM_WINDOW: u32 = 6 << 20;
 pub const CONNECTION_WINDOW: u32 = 16 << 20;
 
+/// The largest HTTP/2 frame that either end receives, bytes. With its header it fills rustls's send buffer of 64 KiB,
+/// so it takes one system call. A larger frame would save none, and pings and requests wait behind it on a slow link.
+pub const FRAME_BYTES_MAX: u32 = (64 << 10) - FRAME_HEADER_BYTES;
+const FRAME_HEADER_BYTES: u32 = 9;
+
 /// The other end of a connection.
 #[derive(Clone, Debug)]
 pub struct ConnectInfo {
@@ -66,7 +71,7 @@ pub struct ConnectInfo {
 }
 
 /// An accepted connection of the cluster's listener.
-pub struct Conn<S = server::TlsStream<TcpStream>> {
+pub struct Conn<S = server::TlsStream<Counted>> {
     stream: S,
     info: ConnectInfo,
     outdated: Arc<AtomicBool>,
@@ -194,7 +199,7 @@ impl Admits {
     /// The client of a connection. `None` if this listener does not admit it.
     fn identify(
         &self,
-        stream: &server::TlsStream<TcpStream>,
+        stream: &server::TlsStream<Counted>,
         address: SocketAddr,
     ) -> Option<ConnectInfo> {
         match self {
@@ -340,6 +345,7 @@ pub fn counted_channel(
         .http2_keep_alive_interval(KEEPALIVE_EVERY)
         .keep_alive_timeout(KEEPALIVE_TIME_MAX)
         .keep_alive_while_idle(true)
+        .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
     #[cfg(any(test, feature = "simulation"))]

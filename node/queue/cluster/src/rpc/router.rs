@@ -10,7 +10,7 @@ use holdfast_cluster_proto::bodies_server::BodiesServer;
 use holdfast_cluster_proto::conversion_server::ConversionServer;
 use holdfast_cluster_proto::members_server::{MembersServer, SERVICE_NAME};
 use holdfast_cluster_proto::raft_server::RaftServer;
-use holdfast_net::grpc::{CONNECTION_WINDOW, STREAM_WINDOW};
+use holdfast_net::grpc::{CONNECTION_WINDOW, FRAME_BYTES_MAX, STREAM_WINDOW};
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
@@ -29,6 +29,7 @@ pub(crate) fn router(
     conversions: ConversionServer<ConversionService>,
 ) -> tonic::transport::server::Router {
     tonic::transport::Server::builder()
+        .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keepalive_interval(Some(Duration::from_secs(10)))

@@ -9,8 +9,7 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 
 pub use race::{NoConnection, connect};
-pub(crate) use statistics::Counted;
-pub use statistics::{Segments, Statistics};
+pub use statistics::{Counted, Segments, Statistics};
 
 /// Asks for the congestion control BBR on this connection alone. Returns false if the kernel does not offer it.
 ///

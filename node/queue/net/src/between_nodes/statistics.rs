@@ -133,7 +133,7 @@ impl State {
 }
 
 /// A connection that counts its segments in [`Statistics`], and restarts its BBR when that has become slow.
-pub(crate) struct Counted {
+pub struct Counted {
     stream: TcpStream,
     statistics: Statistics,
     counted: kernel::Counters,

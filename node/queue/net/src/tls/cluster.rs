@@ -21,6 +21,7 @@ use tokio_rustls::{LazyConfigAcceptor, server};
 use super::former_callers::FormerCallers;
 use super::{Accepted, TlsError, accepting, key, provider};
 use crate::authority;
+use crate::between_nodes::{Counted, Statistics};
 
 /// The certificate and key that a node presents, and the authorities that it trusts. DER.
 #[derive(Clone, PartialEq, Eq)]
@@ -138,8 +139,10 @@ impl ClusterServer {
     pub async fn accept(
         &self,
         stream: TcpStream,
-    ) -> io::Result<(server::TlsStream<TcpStream>, Arc<AtomicBool>)> {
+    ) -> io::Result<(server::TlsStream<Counted>, Arc<AtomicBool>)> {
         let caller = stream.peer_addr()?.ip();
+        // Fetched bodies travel in this direction, so its BBR needs restarts too. Nobody reads the statistics.
+        let stream = Counted::new(stream, Statistics::default());
         let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         if let Some(name) = begun.client_hello().server_name() {
             self.former.lock().record(name, caller, Instant::now());
@@ -260,11 +263,11 @@ fn pinned(
 }
 
 /// The certificate that the client of a connection presented.
-pub(crate) fn peer_certificate(stream: &server::TlsStream<TcpStream>) -> Option<&[u8]> {
+pub(crate) fn peer_certificate(stream: &server::TlsStream<Counted>) -> Option<&[u8]> {
     Some(stream.get_ref().1.peer_certificates()?.first()?)
 }
 
 /// The node in the certificate of a connection's client.
-pub(crate) fn peer_node(stream: &server::TlsStream<TcpStream>) -> Option<(NodeId, [u8; 16])> {
+pub(crate) fn peer_node(stream: &server::TlsStream<Counted>) -> Option<(NodeId, [u8; 16])> {
     authority::named_node(peer_certificate(stream)?)
 }
