@@ -16,7 +16,7 @@ use holdfast_context::history::History;
 use holdfast_context::observe::{Metrics, Traces, supervisor};
 use holdfast_net::greeting::node_wanted;
 use holdfast_operations::accounts::Authenticator;
-use holdfast_storage::{FlushTimes, Severity, delete_unfinished_blobs, release_reserve};
+use holdfast_storage::{FlushTimes, Severity, release_reserve};
 use holdfast_system::spawn;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -244,10 +244,6 @@ impl Node {
                  continues by itself. {error}"
             );
             self.node_state.store(Arc::new(NodeState::Waiting(what)));
-            if let Err(error) = delete_unfinished_blobs(&self.config.load().data_dir.join("bodies"))
-            {
-                tracing::warn!("cannot look for half-written files that take disk space: {error}");
-            }
             // The node answers operators, so systemd need not wait.
             supervisor::notify_ready(self.consensus.handle());
             tokio::time::sleep(RETRY_OPEN_EVERY).await;

@@ -15,7 +15,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::bodies::{repair, scrub};
+use crate::bodies::{migration, repair, scrub};
 use crate::conversion::service::ConversionService;
 use crate::conversion::{self, domain_names};
 use crate::effects::Effects;
@@ -224,7 +224,8 @@ pub fn start(
         replica.spawn_vital(upkeep::run_chores(replica.clone()));
         replica.spawn_vital(sweeping::run(replica.clone()));
         replica.spawn_vital(scrub::run(replica.clone()));
-        replica.spawn_vital(repair::run(replica.clone(), options.data_dir.clone()));
+        replica.spawn_vital(repair::run(replica.clone()));
+        replica.spawn_vital(migration::run(replica.clone(), options.data_dir.clone()));
         replica.spawn_vital(lag::measure(replica.clone()));
         replica.spawn_vital(stall::watch(replica.clone()));
         replica.spawn_vital(redundancy::measure(replica.clone()));

@@ -1,7 +1,5 @@
 //! The databases and the identity of a node. A directory whose identity does not match its databases is not used.
 
-use std::fs::{self, File};
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -25,15 +23,15 @@ pub struct Stores {
 /// The row of the ledger's database that names the identity it belongs to.
 pub(crate) const SEAL: &[u8] = b"identity";
 
-/// A body store that does not open is moved to this folder, until the node has all its bodies again.
-const DAMAGED_BODIES: &str = "bodies.damaged";
+/// Release 0.6.0 has moved a damaged body store to this folder. It stays until the node has all its bodies again.
+pub(crate) const DAMAGED_BODIES: &str = "bodies.damaged";
 
-/// What to do with a body store that does not open because it is damaged.
+/// What to do with the body store of an earlier release, if that does not open because it is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DamagedBodies {
     Refuse,
-    /// Begin with an empty one, if there are other members to fetch the bodies from.
-    SetAside,
+    /// Go on without it, if there are other members to fetch the bodies from.
+    Fetch,
 }
 
 pub(crate) fn open_stores(
@@ -48,59 +46,22 @@ pub(crate) fn open_stores(
     // The databases may need the space, because the last run may have ended with a full disk.
     holdfast_storage::release_reserve(&options.data_dir);
     let ledger = Store::open(&options.data_dir.join("ledger"), store_options.clone())?;
-    let dir = options.data_dir.join("bodies");
-    let aside = options.data_dir.join(DAMAGED_BODIES);
-    let has_peers = || query::members(&ledger.view()).is_ok_and(|members| members.len() > 1);
-    // A store that was set aside earlier may have the last copy of a message.
-    let may_set_aside = || damaged == DamagedBodies::SetAside && has_peers() && !aside.exists();
-    let opened = BodyStore::open(&dir, store_options.clone()).and_then(|bodies| {
-        if bodies.has_damaged_table() && may_set_aside() {
-            let path = dir.clone();
-            let why = "a table file is damaged".into();
-            return Err(StoreError::Damaged { path, why });
+    let ledger = Arc::new(ledger);
+    let path = options.data_dir.join("bodies");
+    let bodies = BodyStore::open(&path, ledger.clone(), store_options)?;
+    if let Some(why) = bodies.old_damage() {
+        let has_peers = query::members(&ledger.view()).is_ok_and(|members| members.len() > 1);
+        if damaged == DamagedBodies::Refuse || !has_peers {
+            let why = why.to_owned();
+            return Err(StoreError::Damaged { path, why }.into());
         }
-        Ok(bodies)
-    });
-    let bodies = match opened {
-        Err(StoreError::Damaged { path, why }) if may_set_aside() => {
-            tracing::error!(
-                "{} cannot be opened: {why}. The bodies are moved to {}, and this node fetches all of them from the \
-                 other nodes. Then it deletes that folder. Check the disk",
-                path.display(),
-                aside.display()
-            );
-            fs::rename(&dir, &aside)?;
-            fs::create_dir(&dir)?;
-            File::open(&options.data_dir)?.sync_all()?;
-            BodyStore::open(&dir, store_options)?
-        }
-        opened => opened?,
-    };
-    if bodies.has_damaged_table() {
         tracing::error!(
-            "a table file in {} is damaged. This node works, but deleted mail keeps its disk space. Let a new node \
-             join, and run: holdfast node replace {} --with NEW",
-            dir.display(),
-            options.member.name
+            "the bodies that an earlier release has stored in {} cannot be read: {why}. This node fetches them from \
+             the other nodes. Check the disk",
+            path.display()
         );
     }
-    Ok((Arc::new(ledger), Arc::new(bodies)))
-}
-
-/// Deletes the body store that was set aside, if there is one.
-pub(crate) fn remove_damaged_bodies(data_dir: &Path) {
-    let aside = data_dir.join(DAMAGED_BODIES);
-    match fs::remove_dir_all(&aside) {
-        Ok(()) => tracing::info!(
-            "{} is deleted: this node has all its bodies again",
-            aside.display()
-        ),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => tracing::error!(
-            "cannot delete {}, which is no longer needed: {error}",
-            aside.display()
-        ),
-    }
+    Ok((ledger, Arc::new(bodies)))
 }
 
 /// Whether a data directory has the databases of a node.
@@ -113,7 +74,7 @@ pub fn is_there(data_dir: &Path) -> bool {
 /// Opens the stores of a node that is already a member, or was about to become one when it stopped. `None` if it never
 /// joined.
 pub fn reopen(options: &Options) -> Result<Option<Stores>, StartError> {
-    reopen_with(options, DamagedBodies::SetAside)
+    reopen_with(options, DamagedBodies::Fetch)
 }
 
 pub(crate) fn reopen_with(

@@ -4,7 +4,7 @@
 //! them. The same is true for missing space that only a sync reports, as with NFS and disks that allocate late: blocks
 //! with synced bytes keep them, and bytes without a block were not acknowledged. After each of these errors the process
 //! ends, so that no sync is tried twice on the same file. When RocksDB opens again, it replays its write-ahead logs
-//! into new files. So the database is safe to use again.
+//! into new files, and bodies go to a new segment. So the stores are safe to use again.
 //!
 //! Errors arrive as text, because RocksDB and openraft pass on no error number. The text comes from the operating
 //! system, and is compared with the operating system's own text.
@@ -27,7 +27,7 @@ pub enum Severity {
 
 use Severity::{Final, Restarts, Waits};
 
-/// The first errno found in the text decides. Other errors are final, except [`COMPACTION_READ_ERRORS`].
+/// The first errno found in the text decides. Other errors are final, except [`COMPACTION_READ_ERROR`].
 const BY_ERRNO: [(Errno, Severity); 13] = [
     // The disk failed during a write. The block may also contain synced bytes, and the kernel may report it as
     // written.
@@ -66,11 +66,8 @@ const BY_ERRNO: [(Errno, Severity); 13] = [
     (Errno::INTR, Restarts),
 ];
 
-pub(crate) const NEEDS_RESTART: &str = "the body store has damaged data, and must be opened again";
-
-/// Damage that a compaction of the bodies has read. No write has failed. Earlier releases poisoned a store with the
-/// second text.
-const COMPACTION_READ_ERRORS: [&str; 2] = [NEEDS_RESTART, "Corruption: Blob CRC mismatch"];
+/// Damage that a compaction of an earlier release's bodies has read. No write had failed, but the store was poisoned.
+const COMPACTION_READ_ERROR: &str = "Corruption: Blob CRC mismatch";
 
 impl Severity {
     pub fn from_error(error: &str) -> Self {
@@ -82,7 +79,7 @@ impl Severity {
             .find(|(errno, _)| error.contains(&text(*errno)));
         match named {
             Some((_, severity)) => *severity,
-            None if COMPACTION_READ_ERRORS.iter().any(|it| error.contains(it)) => Restarts,
+            None if error.contains(COMPACTION_READ_ERROR) => Restarts,
             None => Final,
         }
     }

@@ -3,7 +3,7 @@
 //! After bit rot, RocksDB may open a database that has lost acknowledged data, without an error: a write-ahead log
 //! without its end, or a manifest that ends in zeros and so has lost the last files that it named. The mark is
 //! written after the writes that it covers. So if the database ends before the mark, durable data is missing. Without
-//! entries or a vote, the node must not vote. Bodies can be fetched again.
+//! entries or a vote, the node must not vote.
 //!
 //! The ledger's mark is made before its database. So if that database has no readable mark, the mark was lost, and with
 //! it what it recorded.

@@ -100,6 +100,8 @@ pub(crate) enum Moment {
 /// Dropping this flushes the pending writes and ends the thread.
 pub(crate) struct Flusher {
     queue: Option<Sender<Callback>>,
+    /// Callbacks that wait for a flush, and ask for none.
+    passive: Arc<Mutex<Vec<Callback>>>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -114,12 +116,14 @@ impl Flusher {
         after: impl FnMut(Moment) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let (queue, waiting) = channel();
-        let running = run(waiting, dir, options, flush, after);
+        let passive = Arc::<Mutex<Vec<Callback>>>::default();
+        let running = run(waiting, passive.clone(), dir, options, flush, after);
         #[cfg(any(test, feature = "simulation"))]
         if holdfast_system::simulated::here().is_some() {
             holdfast_system::spawn(running);
             return Ok(Self {
                 queue: Some(queue),
+                passive,
                 thread: Mutex::default(),
             });
         }
@@ -132,8 +136,14 @@ impl Flusher {
             })?;
         Ok(Self {
             queue: Some(queue),
+            passive,
             thread: Mutex::new(Some(thread)),
         })
+    }
+
+    /// Calls `done` after the next flush that another caller asks for.
+    pub(crate) fn with_next_flush(&self, done: impl FnOnce(io::Result<()>) + Send + 'static) {
+        self.passive.lock().push(Box::new(done));
     }
 
     /// Calls `done` once everything written so far is durable.
@@ -171,6 +181,7 @@ impl Drop for Flusher {
 /// so that a simulation can run the same loop as a task.
 async fn run(
     mut waiting: Receiver<Callback>,
+    passive: Arc<Mutex<Vec<Callback>>>,
     dir: PathBuf,
     options: Options,
     flush: impl Fn() -> io::Result<()>,
@@ -194,6 +205,7 @@ async fn run(
                 if covered.len() > 1 {
                     last_shared = Some(Instant::now());
                 }
+                covered.append(&mut passive.lock());
                 if mutant("acknowledged-before-flush") {
                     covered.drain(..).for_each(|done| done(Ok(())));
                 }

@@ -1,4 +1,4 @@
-//! The Raft log, the vote and the state, in one database with one write-ahead log.
+//! The Raft log, the vote, the state and the rows of the bodies, in one database with one write-ahead log.
 //!
 //! With one write-ahead log, a crash leaves a prefix of the writes. So recovered state is never ahead of the
 //! recovered log, and applying an entry needs no flush of its own.
@@ -7,12 +7,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use holdfast_mail::mutant;
 use holdfast_system::failpoint;
 use parking_lot::RwLock;
 use rocksdb::{
-    ColumnFamilyDescriptor, DBWithThreadMode, Direction, IteratorMode, MultiThreaded, WriteBatch,
+    BoundColumnFamily, Cache, ColumnFamilyDescriptor, DBWithThreadMode, Direction, IteratorMode,
+    MultiThreaded, WriteBatch,
 };
 use tokio::sync::oneshot;
 
@@ -29,6 +31,8 @@ pub(crate) type Database = DBWithThreadMode<MultiThreaded>;
 const LOG: &str = "log";
 pub(crate) const META: &str = "meta";
 pub(crate) const STATE: &str = "state";
+/// Exists from the first body on (`bodies/rows.rs`).
+pub(crate) const BODIES: &str = "bodies";
 
 /// The keys of this file's own meta rows. The keys of callers never begin with NUL.
 const GENERATION: &[u8] = b"\0generation";
@@ -44,10 +48,14 @@ const INSTALL_ROWS: usize = 1024;
 /// The size of the block cache that the column families share, bytes.
 const CACHE_BYTES: usize = 24 << 20;
 
+/// How long [`Store::next_flush`] waits for a flush that another write asks for.
+const SHARED_FLUSH_WAIT: Duration = Duration::from_millis(20);
+
 pub struct Store {
     // Dropped first: its thread uses the database.
-    flusher: Flusher,
-    db: Arc<Database>,
+    pub(crate) flusher: Flusher,
+    pub(crate) db: Arc<Database>,
+    cache: Cache,
     dir: PathBuf,
     options: Options,
     /// The sequence number of the last durable write.
@@ -65,22 +73,23 @@ fn no_family(name: &str) -> io::Error {
     io::Error::other(format!("the database has no column family {name}"))
 }
 
+fn options_of_family(name: &str, cache: &Cache) -> rocksdb::Options {
+    let write_buffer = match name {
+        META => 1 << 20,
+        BODIES => 4 << 20,
+        _ => 8 << 20,
+    };
+    let mut options = family_options(rocksdb::Options::default(), cache, write_buffer);
+    options.set_compression_type(rocksdb::DBCompressionType::Lz4);
+    options
+}
+
 impl Store {
     pub fn open(dir: &Path, options: Options) -> Result<Self, StoreError> {
         let in_dir = StoreError::in_dir(dir);
         std::fs::create_dir_all(dir).map_err(in_dir)?;
         refuse_poisoned(dir)?;
         let cache = block_cache(CACHE_BYTES);
-        let family = |name: &str, write_buffer: usize| {
-            let mut family = family_options(rocksdb::Options::default(), &cache, write_buffer);
-            family.set_compression_type(rocksdb::DBCompressionType::Lz4);
-            ColumnFamilyDescriptor::new(name, family)
-        };
-        let families = [
-            family(LOG, 8 << 20),
-            family(META, 1 << 20),
-            family(STATE, 8 << 20),
-        ];
         // Every RocksDB database has this file.
         let database_exists = dir.join("CURRENT").try_exists().map_err(in_dir)?;
         let mark_path = dir.join(durability_mark::FILE);
@@ -89,6 +98,14 @@ impl Store {
         let marked = mark.reached();
         mark.check_manifest(dir)?;
         wal::prepare(dir, marked.write)?;
+        let mut families = vec![LOG, META, STATE];
+        if database_exists {
+            let found = Database::list_cf(&database_options(), dir);
+            let found = found.map_err(|error| not_opened(dir, error))?;
+            families.extend(found.iter().any(|it| it == BODIES).then_some(BODIES));
+        }
+        let families = (families.into_iter())
+            .map(|name| ColumnFamilyDescriptor::new(name, options_of_family(name, &cache)));
         let db = Database::open_cf_descriptors(&database_options(), dir, families)
             .map_err(|error| not_opened(dir, error))?;
         let db = Arc::new(db);
@@ -136,6 +153,7 @@ impl Store {
         Ok(Self {
             flusher,
             db,
+            cache,
             dir: dir.to_owned(),
             options,
             durable,
@@ -143,16 +161,30 @@ impl Store {
         })
     }
 
-    fn family(&self, name: &str) -> io::Result<Arc<rocksdb::BoundColumnFamily<'_>>> {
+    pub(crate) fn family(&self, name: &str) -> io::Result<Arc<BoundColumnFamily<'_>>> {
         self.db.cf_handle(name).ok_or_else(|| no_family(name))
     }
 
-    fn begin_write(&self) -> WriteBatch {
+    /// Creates the column family unless it exists. Only one thread at a time may call this.
+    pub(crate) fn create_bodies_family(&self) -> io::Result<Arc<BoundColumnFamily<'_>>> {
+        self.family(BODIES).or_else(|_| {
+            let options = options_of_family(BODIES, &self.cache);
+            let created = self.db.create_cf(BODIES, &options);
+            created.map_err(|error| self.failed("a write", error))?;
+            self.family(BODIES)
+        })
+    }
+
+    pub(crate) fn drop_bodies_family(&self) -> io::Result<()> {
+        self.db.drop_cf(BODIES).map_err(broken)
+    }
+
+    pub(crate) fn begin_write(&self) -> WriteBatch {
         wal::begin_write(self.durable.load(Ordering::Relaxed))
     }
 
     /// Makes one write without a sync. A failure ends the process, because the database's content is then uncertain.
-    fn write(&self, batch: WriteBatch) -> io::Result<()> {
+    pub(crate) fn write(&self, batch: WriteBatch) -> io::Result<()> {
         self.db.write(batch).map_err(|e| self.failed("a write", e))
     }
 
@@ -295,6 +327,24 @@ impl Store {
         }
     }
 
+    /// Does what [`Self::flush`] does, but first gives another write some time to ask for the flush.
+    pub async fn next_flush(&self) -> io::Result<()> {
+        let (done, flushed) = oneshot::channel();
+        self.flusher.with_next_flush(move |result| {
+            let _gone = done.send(result);
+        });
+        match tokio::time::timeout(SHARED_FLUSH_WAIT, flushed).await {
+            Ok(Ok(result)) => result,
+            _ => self.flush().await,
+        }
+    }
+
+    /// Makes everything durable that was written so far, on the caller's thread.
+    pub(crate) fn flush_now(&self) -> io::Result<()> {
+        let flushed = self.db.flush_wal(true);
+        flushed.map_err(|error| self.failed("a flush", error))
+    }
+
     pub fn view(&self) -> View {
         self.current.read().clone()
     }
@@ -363,8 +413,7 @@ impl Store {
         batch.delete_range_cf(&state, [old], [old + 1]);
         self.write(batch)?;
         self.publish(View::first(self.db.clone(), new));
-        let flushed = self.db.flush_wal(true);
-        flushed.map_err(|error| self.failed("a flush", error))
+        self.flush_now()
     }
 
     /// The sequence number of the last write.
@@ -386,14 +435,14 @@ impl Store {
         OldFiles::list(&self.dir, ".sst")?.must_fit(free)?;
         let logs = OldFiles::list(&self.dir, ".log")?;
         self.flush_filler()?;
-        for name in [LOG, STATE] {
-            self.db.flush_cf(&self.family(name)?).map_err(broken)?;
+        let families = [LOG, META, STATE, BODIES].map(|name| self.db.cf_handle(name));
+        for family in families.iter().flatten() {
+            self.db.flush_cf(family).map_err(broken)?;
         }
         let tables = OldFiles::list(&self.dir, ".sst")?;
-        for name in [LOG, META, STATE] {
-            let family = self.family(name)?;
+        for family in families.iter().flatten() {
             let all = None::<&[u8]>;
-            (self.db).compact_range_cf_opt(&family, all, all, &rewrite_all());
+            (self.db).compact_range_cf_opt(family, all, all, &rewrite_all());
         }
         logs.wait_until_gone(&self.dir)?;
         tables.wait_until_gone(&self.dir)?;

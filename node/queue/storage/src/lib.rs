@@ -1,32 +1,29 @@
-//! Stores data in two RocksDB databases. Only this crate uses RocksDB.
+//! Stores a node's data. Only this crate uses RocksDB.
 //!
-//! - *ledger*: log, meta (vote, marks) and state, in one write-ahead log. A crash leaves a prefix of what was
-//!   written, so applying an entry needs no flush of its own.
-//! - *bodies*: message bodies, in chunks of 256 KiB in blob files.
+//! - The *ledger* is a RocksDB database with the log, meta rows (vote, marks), the state and the places of the bodies,
+//!   in one write-ahead log. A crash leaves a prefix of what was written, so applying an entry needs no flush of its own.
+//! - The *bodies* of messages are in segment files (`bodies/`).
 //!
-//! Writes go in unsynced. One thread for each database flushes the write-ahead log, and everything that arrived
-//! meanwhile shares the next flush. A vote waits in the same queue as entries.
+//! Writes go in unsynced. One thread for each store flushes, and everything that arrived meanwhile shares the next
+//! flush. A vote waits in the same queue as entries.
 //!
 //! A failed write or flush is never retried: the kernel may have dropped the pages and called them clean. The process
-//! ends instead. After an error that can lose synced bytes, such as EIO, the database is *poisoned*: a marker file
+//! ends instead. After an error that can lose synced bytes, such as EIO, the store is *poisoned*: a marker file
 //! keeps it from opening again. A full disk, a quota, or too few file descriptors put nothing at risk: the node
-//! restarts and waits until its databases open. `disk_errors.rs` says for each error which of the two it is.
+//! restarts and waits until its stores open. `disk_errors.rs` says for each error which of the two it is.
 //!
 //! `durability_mark.rs` notices a database that comes back with less than it had. A node that has lost entries does not
 //! vote; lost bodies are fetched again. `tuning.rs` has the options of RocksDB, and `row_cache.rs` spares it most
 //! reads. `wal.rs` cuts off what a power cut left at the end of a write-ahead log. `reserve.rs` keeps disk space for
-//! the next start. `old_files.rs` shows whether deleted data has left the disk.
+//! the next start. `old_files.rs` shows whether deleted rows have left the disk.
 //!
 //! | question | file |
 //! |---|---|
 //! | Which reads of the state reach RocksDB? | `row_cache.rs`, `prefetch` in `state.rs` |
 //! | Which disk errors are temporary, and which are final? | `disk_errors.rs` |
-//! | When does blob garbage collection run? | `bodies/garbage.rs` |
-//! | What if RocksDB meets a damaged body then? | `body_database.rs` |
+//! | When does the space of a deleted body return? | `bodies/space.rs` |
 
 mod bodies;
-mod body_database;
-mod broken_blobs;
 pub mod cost;
 mod disk_errors;
 mod durability_mark;
@@ -52,13 +49,14 @@ use std::time::{Duration, Instant};
 use holdfast_system::last_copy::REPLACE;
 use parking_lot::Mutex;
 
-pub use bodies::{BodyStore, CHUNK_BYTES, End, Reader, Writer};
-pub use broken_blobs::delete_unfinished as delete_unfinished_blobs;
+pub use bodies::{
+    BodyMove, BodyStore, CHUNK_BYTES, Downgraded, End, MoveProgress, MoveStep, Reader, Sweep,
+    Writer,
+};
 pub use disk_errors::Severity;
 pub use flusher::FlushTimes;
 pub use free_space::{Disk, INODES_FREE_MIN, Space, disk_space};
 pub use ledger::Store;
-pub use old_files::OldFiles;
 pub use reserve::release as release_reserve;
 pub use state::{StateBatch, View};
 

@@ -13,9 +13,9 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions};
 const GONE_TIME_MAX: Duration = Duration::from_secs(5);
 const GONE_POLL: Duration = Duration::from_millis(50);
 
-/// Files with their sizes, the oldest first.
+/// Files with their sizes.
 #[derive(Clone, Debug, Default)]
-pub struct OldFiles(Vec<(PathBuf, u64)>);
+pub(crate) struct OldFiles(Vec<(PathBuf, u64)>);
 
 impl OldFiles {
     /// The files in `dir` whose names have this part.
@@ -28,12 +28,10 @@ impl OldFiles {
                 files.push((file.path(), file.metadata().map_or(0, |it| it.len())));
             }
         }
-        // A name is a number of six digits or more.
-        files.sort_by_cached_key(|(path, _)| (path.as_os_str().len(), path.clone()));
         Ok(Self(files))
     }
 
-    pub fn are_gone(&mut self) -> io::Result<bool> {
+    pub(crate) fn are_gone(&mut self) -> io::Result<bool> {
         let mut left = Vec::new();
         for file in &self.0 {
             left.extend(file.0.try_exists()?.then(|| file.clone()));
@@ -55,20 +53,6 @@ impl OldFiles {
             "{left} is still in use, or cannot be rewritten; {}/LOG may say why",
             dir.display()
         )))
-    }
-
-    /// The oldest files that have no more than `bytes` together, and at least one.
-    pub(crate) fn oldest(&self, bytes: u64) -> Self {
-        let mut sum = 0;
-        let fit = self.0.iter().take_while(|(_, len)| {
-            sum += len;
-            sum <= bytes
-        });
-        Self(self.0.iter().take(fit.count().max(1)).cloned().collect())
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.0.len()
     }
 
     /// Refuses to rewrite the files unless twice their size is `free`, because a failed write ends the process.

@@ -2,7 +2,7 @@
 //!
 //! - The file shows when a quota is nearly used up. Not every file system subtracts quotas from its free blocks. If
 //!   the file cannot have its full length, the node is low on space, whatever the file system says.
-//! - The node deletes the file before it opens the databases. RocksDB needs space to replay its write-ahead logs, and
+//! - The node deletes the file before it opens the database. RocksDB needs space to replay its write-ahead logs, and
 //!   the cluster needs space to deliver mail and so free more.
 
 use std::fs::File;
@@ -10,13 +10,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::{FallocateFlags, Mode, OFlags};
 use rustix::io::retry_on_intr;
 
 const NAME: &str = "RESERVE";
 
 /// The reserve is one part in `PART` of the space that a node keeps free, but at most `BYTES_MAX`. That is enough for
-/// everything that both databases have in memory.
+/// everything that the database has in memory.
 const PART: u64 = 4;
 const BYTES_MAX: u64 = 64 << 20;
 
@@ -47,6 +47,20 @@ pub fn release(data_dir: &Path) {
         }
         _ => {}
     }
+}
+
+/// Whether a file of this size fits into `dir` now. True if the file system cannot tell.
+pub(crate) fn has_room(dir: &Path, bytes: u64) -> bool {
+    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+    let allocated = rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR).and_then(|file| {
+        retry_on_intr(|| rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes))
+    });
+    !allocated.is_err_and(|error| lacks_room(&error.into()))
+}
+
+fn lacks_room(error: &io::Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error.kind(), QuotaExceeded | StorageFull)
 }
 
 impl Reserve {
@@ -81,7 +95,7 @@ impl Reserve {
         fits
     }
 
-    /// Returns `false` only if space or quota is lacking. The databases report all other errors.
+    /// Returns `false` only if space or quota is lacking. The stores report all other errors.
     fn allocate(&self, bytes: u64) -> bool {
         let allocated = File::options()
             .create(true)
@@ -93,10 +107,6 @@ impl Reserve {
                 retry_on_intr(all)?;
                 file.set_len(bytes)
             });
-        let lacks_room = |error: &io::Error| {
-            use io::ErrorKind::{QuotaExceeded, StorageFull};
-            matches!(error.kind(), QuotaExceeded | StorageFull)
-        };
         let fits = !allocated.is_err_and(|error| lacks_room(&error));
         if !fits && let Some(dir) = self.path.parent() {
             // Some of the space may have been allocated.

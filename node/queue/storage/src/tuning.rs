@@ -1,4 +1,4 @@
-//! The options of RocksDB that both databases share.
+//! The options of RocksDB.
 
 use holdfast_mail::mutant;
 use holdfast_system::open_files::DATABASE_FILES;

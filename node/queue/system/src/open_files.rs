@@ -13,7 +13,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Files that one database keeps open.
 pub const DATABASE_FILES: i32 = 256;
 
-/// Descriptors that are not for clients: both databases, the files that they write, listeners, other nodes.
+/// Descriptors that are not for clients: the database and that of an earlier release, other files, listeners, other nodes.
 const OWN: u64 = 2 * DATABASE_FILES as u64 + 88;
 
 /// The last descriptors before the limit, which no connection gets. They are enough for all files that the

@@ -71,7 +71,7 @@ impl Bodies {
         self.take_all(pieces, wanted).await
     }
 
-    /// Writes on a blocking thread, because a link can be faster than a disk.
+    /// Hashes and looks up the bodies on a blocking thread, so that consensus goes on meanwhile.
     async fn take_all(
         &self,
         pieces: Streaming<wire::BodyPiece>,
@@ -89,6 +89,7 @@ impl Bodies {
             if self.is_disk_full() {
                 return Err(Status::resource_exhausted("the disk of this node is full"));
             }
+            self.0.store.wait_for_room().await;
             let take = move || {
                 let taken = step.into_iter().try_for_each(|piece| intake.take(piece?));
                 taken.map(|()| intake)

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::{TOMBSTONE_KEPT, query};
+use holdfast_ledger::{KvError, TOMBSTONE_KEPT, query};
 use holdfast_mail::MessageId;
+use holdfast_storage::View;
 use holdfast_system::failpoint;
 use tokio::time::Instant;
 
@@ -30,6 +31,18 @@ impl Bodies {
     /// Schedules the deletion of a body, complete or not, that no message needs.
     pub(crate) fn release(&self, id: MessageId) {
         self.0.released.lock().push_back((Instant::now(), id));
+    }
+
+    /// Schedules a search for bodies that were released without an effect that this node has seen.
+    pub(crate) fn note_missed_releases(&self) {
+        let mut since = self.0.missed_releases.lock();
+        since.get_or_insert_with(Instant::now);
+    }
+
+    /// Whether that search is due. This is true only once.
+    pub(crate) fn take_missed_releases(&self) -> bool {
+        let mut since = self.0.missed_releases.lock();
+        since.take_if(|it| it.elapsed() >= RELEASED_KEPT).is_some()
     }
 
     /// Deletes a body whose message was never proposed. The members that it was streamed to delete it too.
@@ -61,7 +74,7 @@ impl Bodies {
             self.0.store.delete(&due)?;
             failpoint::reach("body-deleted");
         }
-        self.0.store.plan_garbage_collection()
+        Ok(())
     }
 
     /// Deletes bodies without a message that [`Self::sweep_released`] does not know of. They were abandoned, or their
@@ -120,49 +133,21 @@ impl Bodies {
                 return Ok(found);
             };
             let view = self.0.state.view();
-            let now = query::now(&view).map_err(unreadable_state)?;
             for id in ids {
-                let marked = query::marked_at(&view, id).map_err(unreadable_state)?;
-                let is_completed = marked.is_some() || id.at().plus(TOMBSTONE_KEPT) < now;
-                if is_completed && (query::envelope(&view, id).map_err(unreadable_state)?).is_none()
-                {
+                if is_unneeded(&view, id).map_err(unreadable_state)? {
                     found.push(id);
                 }
             }
             before = Some(last);
         }
     }
+}
 
-    /// Reads all bodies on this disk, and deletes the damaged copies: blob garbage collection fails at such a copy, and
-    /// is off while a row names a lost file. The bodies that a message needs are fetched again.
-    pub(crate) async fn drop_bad_copies(&self) -> io::Result<()> {
-        let mut before = None;
-        while let Some(last) = self.blocking(move |it| it.drop_bad_in_page(before)).await? {
-            before = Some(last);
-        }
-        Ok(())
-    }
-
-    /// Returns the last id of the page.
-    fn drop_bad_in_page(&self, before: Option<MessageId>) -> io::Result<Option<MessageId>> {
-        let store = &self.0.store;
-        let page = store.ids(before, 256)?;
-        for id in page.iter().copied() {
-            let Err(error) = store.read_rows(id) else {
-                continue;
-            };
-            if error.kind() == io::ErrorKind::InvalidData {
-                self.replace_copy(id, &error)?;
-            } else if error.kind() == io::ErrorKind::NotFound && self.may_lack_chunks(id)? {
-                tracing::warn!(body = %id, "a body without a message is dropped: {error}");
-                store.delete(&[id])?;
-            } else {
-                // The disk may read it later, and it may be the last copy.
-                return Err(error);
-            }
-        }
-        Ok(page.last().copied())
-    }
+/// Whether no message needs the body, or can ever need it.
+pub(super) fn is_unneeded(view: &View, id: MessageId) -> Result<bool, KvError> {
+    let is_completed =
+        query::marked_at(view, id)?.is_some() || id.at().plus(TOMBSTONE_KEPT) < query::now(view)?;
+    Ok(is_completed && query::envelope(view, id)?.is_none())
 }
 
 /// Tells a peer that a body is not needed.

@@ -249,6 +249,7 @@ impl Bodies {
                 receiver.drop_body(body.id);
                 return Err(Status::data_loss("it has another body under this id"));
             }
+            self.0.store.wait_for_room().await;
             if let Some(stored) = receiver.take(piece)? {
                 return match stored.await {
                     Ok(Ok(())) => Ok(()),

@@ -119,6 +119,14 @@ impl Bodies {
         let registration = Registration::new(self.clone(), (peer, lane));
         let requests = registration.requests();
         let mut receiver = Receiver::of_lane(self.clone(), lane);
+        let (ledger, store) = (self.0.state.clone(), self.0.store.clone());
+        let pieces = pieces.then(move |piece| {
+            let store = store.clone();
+            async move {
+                store.wait_for_room().await;
+                piece
+            }
+        });
         let answers = pieces.filter_map(move |piece| {
             let body = Bytes::copy_from_slice(&piece.body);
             let marker = piece.marker;
@@ -128,11 +136,15 @@ impl Bodies {
             if marker > 0 {
                 registration.marker_arrived(marker);
             }
+            let ledger = ledger.clone();
             ready(taken.transpose().map(|taken| async move {
-                let durable = match taken {
+                let is_stored = match taken {
                     Ok(stored) => matches!(stored.await, Ok(Ok(()))),
                     Err(_) => false,
                 };
+                // The row of a small body shares the flush of an entry.
+                let durable =
+                    is_stored && (lane != BodyLane::Small || ledger.next_flush().await.is_ok());
                 wire::BodyStored {
                     body,
                     durable,

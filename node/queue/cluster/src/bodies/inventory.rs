@@ -67,8 +67,8 @@ pub struct BodyReport {
 /// How much of a body is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Depth {
-    /// Only the body's last row in the store, which has length and digest.
-    End,
+    /// The body's row, which has length and digest, and whether its files are long enough.
+    Files,
     Content,
 }
 
@@ -199,13 +199,16 @@ impl Bodies {
     /// Checks the copy on this disk, with the errors of [`Self::open`].
     pub(super) fn check(&self, body: &BodyRef, depth: Depth) -> io::Result<()> {
         let mut reader = self.open(body)?;
-        while depth == Depth::Content && reader.next()?.is_some() {}
+        if depth == Depth::Files {
+            return reader.check_files();
+        }
+        while reader.next()?.is_some() {}
         Ok(())
     }
 
-    /// Notes an unreadable copy as missing, so that it is fetched. A corrupt copy is deleted, because blob garbage
-    /// collection would fail at it. After any other error the copy stays: the disk may read it later, and it may be the
-    /// last one.
+    /// Notes an unreadable copy as missing, so that it is fetched. A corrupt copy is deleted, so that it does not
+    /// count after a restart. After any other error the copy stays: the disk may read it later, and it may be the last
+    /// one.
     pub(super) fn replace_copy(&self, id: MessageId, error: &io::Error) -> io::Result<()> {
         let inventory = &self.0.inventory;
         if error.kind() != io::ErrorKind::NotFound && !inventory.lacks(id) {
@@ -213,7 +216,7 @@ impl Bodies {
             inventory.notes.lock().found_bad += 1;
         }
         if error.kind() == io::ErrorKind::InvalidData {
-            self.0.store.delete(&[id])?;
+            self.0.store.discard(id)?;
         }
         if !mutant("lost-bodies-are-not-noted") {
             inventory.note(id, None);

@@ -12,8 +12,8 @@
 //! - A body is deleted a minute after no recipient needs it any more. Its message is then *completed*. A follower that
 //!   is further behind learns this from a peer, and does not need the body.
 //! - The body of a refused message is deleted in the same way, after a `Cancel`.
-//! - A node that was stopped at that moment still has the body. An hourly search finds such bodies by the tombstones
-//!   of their messages.
+//! - A node that was stopped at that moment still has the body. A search finds such bodies by the tombstones of their
+//!   messages: a minute after a start or a snapshot, and each hour.
 //! - A node checks its bodies after each start and in a slow scrub, and fetches those that are missing or damaged.
 //! - If a quorum lacks a body, the leader marks the message as damaged. Only then do entries pass the gate without it.
 //!
@@ -26,6 +26,7 @@
 //! | `inventory.rs`, `scrub.rs`, `repair.rs` | which bodies this node lacks, how it finds that out, and how it gets them |
 //! | `damage.rs` | a body that no node can read |
 //! | `reader.rs`, `deletion.rs` | reading a body for a delivery, and deleting it |
+//! | `migration.rs` | the bodies that an earlier release has stored |
 
 mod arrivals;
 mod bulk;
@@ -36,6 +37,7 @@ pub(crate) mod gate;
 mod inbound;
 mod inventory;
 mod lane;
+pub(crate) mod migration;
 #[cfg(test)]
 mod pieces;
 mod push;
@@ -51,7 +53,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
 use holdfast_cluster_proto::bodies_client::BodiesClient;
 use holdfast_ledger::{KvError, query};
@@ -104,6 +105,8 @@ struct Inner {
     #[cfg(test)]
     timeouts: Mutex<Vec<&'static str>>,
     released: Mutex<VecDeque<(Instant, MessageId)>>,
+    /// Since when there may be bodies whose release this node has missed.
+    missed_releases: Mutex<Option<Instant>>,
     inventory: Arc<Inventory>,
     /// The messages that this leader has marked as damaged in entries that are not applied yet.
     decided: Mutex<BTreeSet<MessageId>>,
@@ -148,6 +151,7 @@ impl Bodies {
             #[cfg(test)]
             timeouts: Mutex::default(),
             released: Mutex::default(),
+            missed_releases: Mutex::new(Some(Instant::now())),
             received: Arc::default(),
             inventory: Arc::default(),
             decided: Mutex::default(),
@@ -186,7 +190,7 @@ impl Bodies {
         self.0.disk_space.is_full()
     }
 
-    /// Whether the body is on this disk, complete and durable, and not known to be bad.
+    /// Whether the body is on this disk, complete and not known to be bad. It is durable no later than its entry.
     pub fn present(&self, id: MessageId) -> io::Result<bool> {
         if self.0.inventory.lacks(id) {
             return Ok(false);
@@ -195,7 +199,7 @@ impl Bodies {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 self.replace_copy(id, &error).map(|()| false)
             }
-            Ok(true) if self.may_lack_chunks(id)? => match self.read_through(id) {
+            Ok(true) if self.may_lack_chunks(id)? => match self.check_files(id) {
                 Ok(()) => Ok(true),
                 Err(error) => self.replace_copy(id, &error).map(|()| false),
             },
@@ -203,24 +207,20 @@ impl Bodies {
         }
     }
 
-    /// Whether the body's chunks may be lost unnoticed. After a loss of data, the check at the start reads only the
-    /// bodies that the state names. The entry of any other body may still arrive.
+    /// Whether the body's chunks may be lost unnoticed. The check at the start covers only the bodies that the state
+    /// names. The entry of any other body may still arrive.
     fn may_lack_chunks(&self, id: MessageId) -> io::Result<bool> {
-        let store = &self.0.store;
-        if !store.has_lost_data()
-            || store.has_arrived_within(id, Duration::MAX)
-            || mutant("end-row-proves-a-body")
-        {
+        if !self.0.store.is_from_earlier_run(id)? || mutant("end-row-proves-a-body") {
             return Ok(false);
         }
         let envelope = query::envelope(&self.0.state.view(), id).map_err(unreadable_state)?;
         Ok(envelope.is_none())
     }
 
-    fn read_through(&self, id: MessageId) -> io::Result<()> {
+    fn check_files(&self, id: MessageId) -> io::Result<()> {
         let mut reader = self.0.store.reader(id)?;
-        while reader.next()?.is_some() {}
-        Ok(())
+        while reader.is_in_old_store() && reader.next()?.is_some() {}
+        reader.check_files()
     }
 
     /// Whether the entry at `index` needs the body. The need is over only if the completion is committed: the

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use holdfast_mail::{BodyRef, MessageId};
+use holdfast_system::blocking;
 use tokio::time::Instant;
 
 use super::Bodies;
@@ -67,7 +68,14 @@ pub struct BodyReader {
 
 impl BodyReader {
     pub async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        self.inner.next().or_else(|error| {
+        if self.inner.next_len() == 0 {
+            return Ok(None);
+        }
+        // A clone reads, so that no chunk is skipped if the caller stops waiting.
+        let mut reader = self.inner.clone();
+        let (chunk, reader) = blocking(move || (reader.next(), reader)).await?;
+        self.inner = reader;
+        chunk.or_else(|error| {
             self.bodies.replace_copy(self.body.id, &error)?;
             Err(match error.kind() {
                 io::ErrorKind::InvalidData => BodyError::Damaged(self.body.id),

@@ -111,7 +111,7 @@ impl Receiver {
         Ok(self.take(piece)?.or_else(|| is_last.then(skipped)))
     }
 
-    /// Takes one piece. After the last piece of a body it returns `Some`, which resolves when the body is durable.
+    /// Takes one piece. After the last piece of a body it returns `Some`, which resolves when the body is stored.
     pub(super) fn take(&mut self, piece: wire::BodyPiece) -> Result<Option<Stored>, Status> {
         let id = MessageId::from_bytes(&piece.body)
             .ok_or_else(|| Status::invalid_argument("a body's id has 16 bytes"))?;
@@ -193,7 +193,7 @@ impl Receiver {
         let arrived = self.bodies.on_arrival(id);
         let arrivals = self.bodies.0.arrivals.clone();
         let token = self.token;
-        open.writer.finish(open.len, digest, move |result| {
+        let done = move |result: io::Result<()>| {
             if result.is_ok() {
                 failpoint::reach("peer-body-stored");
                 arrived();
@@ -201,7 +201,13 @@ impl Receiver {
                 arrivals.abort(id, token);
             }
             let _gone = done.send(result);
-        });
+        };
+        // Only a small new body is sure to be followed by its entry, and has no writer that waits for the answer.
+        if self.lane == wire::BodyLane::Small && !self.bodies.lacks(id) {
+            open.writer.finish_before_entry(open.len, digest, done);
+        } else {
+            open.writer.finish(open.len, digest, done);
+        }
         Ok(stored)
     }
 

@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use holdfast_ledger::query;
 use holdfast_mail::{BodyRef, MessageId};
 use holdfast_storage::End;
-use holdfast_system::blocking;
 use tokio::time::{Instant, sleep};
 
 use super::bulk::{BULK_BODIES, WantedBodies};
@@ -16,15 +14,13 @@ use super::damage::{self, Unreadable};
 use super::inventory::{Depth, MissingBody};
 use super::{Bodies, Need, unreadable_state};
 use crate::Replica;
-use crate::stores::remove_damaged_bodies;
 
 /// The pause after [`fetch_missing`] is this many times its duration, within these limits.
 const PAUSE_FACTOR: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-pub(crate) async fn run(replica: Replica, data_dir: PathBuf) {
-    let mut data_dir = Some(data_dir);
+pub(crate) async fn run(replica: Replica) {
     loop {
         let began = Instant::now();
         if let Err(error) = fetch_missing(&replica).await {
@@ -32,9 +28,6 @@ pub(crate) async fn run(replica: Replica, data_dir: PathBuf) {
         }
         if let Err(error) = damage::mark_repaired(&replica).await {
             tracing::error!("cannot look for copies of damaged messages; trying again: {error}");
-        }
-        if let Some(dir) = data_dir.take_if(|_| replica.bodies().0.inventory.is_complete()) {
-            let _logged = blocking(move || remove_damaged_bodies(&dir)).await;
         }
         sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }

@@ -1,7 +1,6 @@
 //! Finds the bodies that are missing or damaged on this disk, long before a delivery needs them.
 //!
-//! After a start, the node checks that each body is there, and reads them all if its store has lost data. Then it reads
-//! them slowly, again and again. If RocksDB meets a damaged body first, the node reads them all at once.
+//! After a start, the node checks that each body is there. Then it reads them slowly, again and again.
 
 use std::io;
 use std::time::Duration;
@@ -35,10 +34,6 @@ const SCRUB_PAGE: usize = 64;
 /// The delay after the state could not be read.
 const DELAY: Duration = Duration::from_secs(5);
 
-/// How often the node asks whether RocksDB has met a damaged body, and the shortest pause after a search for it.
-const DAMAGE_POLL: Duration = Duration::from_secs(2);
-const DAMAGE_PAUSE_MIN: Duration = Duration::from_secs(30);
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pace {
     AtOnce,
@@ -63,7 +58,6 @@ impl Replica {
     /// Reads all bodies now, as fast as the disk can. Those that are bad are fetched afterwards.
     pub fn check_bodies(&self) -> BoxFuture<'_, io::Result<BodyCheck>> {
         Box::pin(async move {
-            self.bodies().store().empty_cache();
             let view = self.view();
             let applied = applied_in(&view)?;
             let mut hasher = blake3::Hasher::new();
@@ -108,58 +102,21 @@ impl Replica {
 }
 
 pub(crate) async fn run(replica: Replica) {
-    futures::join!(scrub(&replica), watch_garbage_collection(&replica));
-}
-
-async fn watch_garbage_collection(replica: &Replica) {
-    loop {
-        sleep(DAMAGE_POLL).await;
-        if !replica.bodies().store().has_damaged_blobs() {
-            continue;
-        }
-        let began = Instant::now();
-        match drop_damaged_blobs(replica).await {
-            Ok(()) => tracing::info!("the damaged copies are deleted; garbage collection goes on"),
-            Err(error) => {
-                tracing::error!("cannot delete the damaged copies; trying again: {error}")
-            }
-        }
-        sleep((began.elapsed() * PAUSE_FACTOR).clamp(DAMAGE_PAUSE_MIN, PAUSE_MAX)).await;
-    }
-}
-
-async fn drop_damaged_blobs(replica: &Replica) -> io::Result<()> {
     let bodies = replica.bodies();
-    // The rewrite reveals whether the damage is in a table file, where no deletion helps.
-    let free = replica.0.disk.free();
-    let rewritten = bodies.blocking(move |it| it.store().rewrite_keys(free));
-    rewritten.await?;
-    bodies.drop_bad_copies().await?;
-    let free = replica.0.disk.free();
-    let resumed = bodies.blocking(move |it| it.store().resume_garbage_collection(free));
-    resumed.await
-}
-
-async fn scrub(replica: &Replica) {
-    let bodies = replica.bodies();
-    while let Err(error) = check_after_start(replica).await {
+    while let Err(error) = check_after_start(&replica).await {
         tracing::error!("cannot check which bodies this node has; trying again: {error}");
         sleep(DELAY).await;
     }
     bodies.0.inventory.set_checked();
-    match bodies.report().missing {
-        0 if bodies.store().has_lost_data() => {
-            tracing::info!("this node has all bodies that its messages need");
-        }
-        0 => {}
-        missing => tracing::error!(
+    let missing = bodies.report().missing;
+    if missing > 0 {
+        tracing::error!(
             bodies = missing,
             "bodies are missing on this disk; this node fetches them from the others"
-        ),
+        );
     }
     loop {
         let began = Instant::now();
-        bodies.store().empty_cache();
         match check_stored_bodies(bodies, Depth::Content, Pace::Slowly).await {
             Ok(()) => bodies.0.inventory.set_scrubbed(crate::now()),
             Err(error) => tracing::error!("the scrub of the bodies has stopped for now: {error}"),
@@ -170,7 +127,7 @@ async fn scrub(replica: &Replica) {
 
 /// Checks the bodies that the log needs, and then those that the state needs. An entry that is applied meanwhile has
 /// its row when the rows are read.
-async fn check_after_start(replica: &Replica) -> io::Result<()> {
+pub(super) async fn check_after_start(replica: &Replica) -> io::Result<()> {
     let bodies = replica.bodies().clone();
     let first = replica.0.applied.borrow().map_or(0, |id| id.index + 1);
     let check_log = move || {
@@ -184,12 +141,7 @@ async fn check_after_start(replica: &Replica) -> io::Result<()> {
         io::Result::Ok(())
     };
     blocking(check_log).await??;
-    let depth = if replica.bodies().store().has_lost_data() {
-        Depth::Content
-    } else {
-        Depth::End
-    };
-    check_stored_bodies(replica.bodies(), depth, Pace::AtOnce).await
+    check_stored_bodies(replica.bodies(), Depth::Files, Pace::AtOnce).await
 }
 
 /// Checks the bodies of all messages, the oldest first. The scrub leaves mail that is much newer than its beginning to
@@ -230,7 +182,7 @@ impl Bodies {
         depth: Depth,
     ) -> io::Result<Vec<(BodyRef, bool)>> {
         let (limit, bytes_max) = match depth {
-            Depth::End => (CHECK_PAGE, u64::MAX),
+            Depth::Files => (CHECK_PAGE, u64::MAX),
             Depth::Content => (SCRUB_PAGE, BYTES_PER_SECOND / 4),
         };
         let page = query::bodies(view, after, limit).map_err(unreadable_state)?;
@@ -258,7 +210,6 @@ impl Bodies {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::Alone;
 
     #[test]
     fn the_scrub_is_paced_by_size_or_by_number_whichever_is_slower() {
@@ -269,31 +220,5 @@ mod tests {
         };
         assert_eq!(time_for(&[body(1); 200]), Duration::from_secs(1));
         assert_eq!(time_for(&[body(40 << 20)]), Duration::from_secs(10));
-    }
-
-    /// No message has this body, so the slow scrub never reads it.
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_body_that_stops_the_garbage_collection_is_deleted_and_the_collection_goes_on() {
-        let alone = Alone::start().await;
-        let store = alone.replica.bodies().store();
-        let [bad, good] = [1, 2].map(|n| MessageId::new(crate::now(), n));
-        for id in [bad, good] {
-            let mut writer = store.begin(id);
-            writer.write(vec![b'x'; 3_000].into()).unwrap();
-            let digest = writer.digest();
-            writer.finish(3_000, digest, drop);
-        }
-        store.settle();
-        store.spoil_blob_files(1_000);
-        store.move_all().unwrap();
-        let until = Instant::now() + Duration::from_secs(60);
-        while store.has_damaged_blobs() {
-            assert!(Instant::now() < until, "the collection does not go on");
-            sleep(Duration::from_millis(50)).await;
-        }
-        assert_eq!(alone.replica.bodies().ids_of_mail(), [good]);
-        assert_eq!(alone.replica.bodies().report().found_bad, 1);
-        store.move_all().unwrap();
-        assert!(!store.has_damaged_blobs());
     }
 }

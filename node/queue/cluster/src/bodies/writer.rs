@@ -184,6 +184,7 @@ impl BodyWriter {
     /// Adds data to the body. The writer waits for no peer: each peer gets the body at its own speed.
     pub fn write(&mut self, data: Bytes) -> io::Result<()> {
         let writer = self.writer.as_mut().ok_or_else(ended)?;
+        self.bodies.0.store.make_room()?;
         let offsets = (self.len - self.len % PIECE_BYTES as u64..).step_by(PIECE_BYTES);
         self.len += data.len() as u64;
         for (chunk, offset) in writer.write(data)?.iter().zip(offsets) {
@@ -202,7 +203,7 @@ impl BodyWriter {
         }
     }
 
-    /// Ends the body. It is durable on this node on return, and a large one also on a quorum.
+    /// Ends the body. On return it is on this disk, and is durable no later than its entry. A large one is on a quorum.
     pub fn finish(mut self) -> BoxFuture<'static, io::Result<BodyRef>> {
         Box::pin(async move {
             let mut writer = self.writer.take().ok_or_else(ended)?;
@@ -211,7 +212,7 @@ impl BodyWriter {
             let digest = writer.digest();
             let tail = writer.tail();
             let (done, durable) = oneshot::channel();
-            writer.finish(len, digest, move |result| {
+            writer.finish_before_entry(len, digest, move |result| {
                 let _gone = done.send(result);
             });
             self.send_end(

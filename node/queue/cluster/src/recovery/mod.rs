@@ -13,8 +13,11 @@
 //!   node id is used twice. The identity is written last.
 //! - No cluster is founded while the old one works (`old_members.rs`), except for a rehearsal.
 //! - The founding node remembers the old cluster (`former.rs`), and reports its nodes if they call.
+//!
+//! `downgrade.rs` prepares the data of a stopped node for the previous release.
 
 pub mod copy;
+pub mod downgrade;
 pub(crate) mod former;
 mod merge;
 pub mod offline;

@@ -36,6 +36,10 @@ pub enum OfflineError {
          the old one away, and keep it until the new cluster works"
     )]
     NotEmpty(PathBuf),
+    #[error(
+        "the upgrade is finalized, so the previous release cannot read this node's data; nothing was changed"
+    )]
+    Finalized,
     #[error("the rows cannot be read: {0}; nothing was changed")]
     Rows(String),
     #[error("{0} is of another cluster; nothing was changed")]
@@ -196,7 +200,7 @@ fn has_end_row(bodies: &BodyStore, body: &BodyRef) -> io::Result<bool> {
 fn is_missing_or_damaged(error: &io::Error) -> bool {
     matches!(
         error.kind(),
-        io::ErrorKind::NotFound | io::ErrorKind::InvalidData
+        io::ErrorKind::NotFound | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
     )
 }
 

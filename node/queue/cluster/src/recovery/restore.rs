@@ -200,6 +200,7 @@ fn write_bodies(
             }
             Item::Chunk(chunk) => {
                 if let Some((_, writer)) = &mut open {
+                    bodies.make_room()?;
                     writer.write(chunk)?;
                 }
             }

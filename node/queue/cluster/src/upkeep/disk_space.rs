@@ -19,10 +19,6 @@
 //! so that this content never displaces new mail. Refused mail whose sender was not notified is evicted only if half of
 //! the voters are tight. If a quorum stays tight, the domains that store most get no new mail ([`share`]), and the rest
 //! of the room is for the others.
-//!
-//! RocksDB frees the space of deleted bodies when it compacts, and it compacts when new mail comes. A low node accepts
-//! no mail, so a tight node compacts every few seconds (`BodyStore::reclaim`). A full node does so too, as long as it
-//! has the space that this needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -14,7 +14,7 @@ use std::time::Duration;
 use holdfast_ledger::customers::allowance;
 use holdfast_ledger::{Command, Effect, KvError, Reply, query};
 use holdfast_mail::MessageId;
-use holdfast_storage::Disk;
+use holdfast_storage::{Disk, Sweep};
 use holdfast_system::spawn;
 use holdfast_system::ticker::Ticker;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -26,9 +26,8 @@ use crate::Replica;
 use crate::handle::Inner;
 use disk_space::Stored;
 
-/// How often the space of deleted bodies is freed while the disk is nearly full. Nothing is done if no body was
-/// deleted meanwhile.
-const RECLAIM_EVERY: Duration = Duration::from_secs(5);
+/// How often the file system is made to count freed space while the disk is nearly full.
+const SYNC_DELETIONS_EVERY: Duration = Duration::from_secs(5);
 
 /// How long evicted content may take to leave the disk. Nothing more is evicted in this time.
 const EVICT_EVERY: Duration = Duration::from_secs(15);
@@ -38,14 +37,12 @@ const SWEEP_TIME_MAX: Duration = Duration::from_secs(30);
 
 const CHORES_EVERY: Duration = Duration::from_secs(2);
 
-const ORPHAN_SEARCH_EVERY: Duration = Duration::from_secs(3600);
+/// The time between two searches of all bodies, and the shortest time if there is a reason for one.
+const SEARCH_EVERY: Duration = Duration::from_secs(3600);
+const SEARCH_DELAY_MIN: Duration = Duration::from_secs(5);
 
-/// The shorter interval while the disk is nearly full. Only this search finds bodies that were released before the last
-/// restart, and a full disk is a cause of restarts.
-const ORPHAN_SEARCH_EVERY_WHEN_TIGHT: Duration = Duration::from_secs(5);
-
-/// A search reads the id of every body. The delay after it is at least this many times as long as it took.
-const ORPHAN_SEARCH_DELAY_FACTOR: u32 = 30;
+/// A search reads the row of every body. The delay after it is at least this many times as long as it took.
+const SEARCH_DELAY_FACTOR: u32 = 30;
 
 /// How long `Cancel` for a refused message may take. After that, the body stays for a day.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(20);
@@ -73,8 +70,8 @@ pub(crate) async fn release_bodies(replica: Replica) {
     loop {
         match effects.recv().await {
             Ok(Effect::BodyReleased { body }) => replica.bodies().release(body),
-            // The search for abandoned bodies finds those that are missed here.
-            Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => {}
+            Ok(_) => {}
+            Err(broadcast::error::RecvError::Lagged(_)) => replica.bodies().note_missed_releases(),
             Err(broadcast::error::RecvError::Closed) => return,
         }
     }
@@ -104,9 +101,9 @@ pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
 }
 
 /// Checks the free disk space regularly, independent of other work, because a flood of mail can fill the rest of
-/// the disk within seconds. While the disk is nearly full, this also frees the space of deleted bodies.
+/// the disk within seconds. While the disk is nearly full, this also evicts content.
 pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
-    let mut reclaiming = spawn(std::future::ready(()));
+    let mut syncing = spawn(std::future::ready(()));
     let mut evicting = AbortOnDropHandle::new(spawn(std::future::ready(())));
     let mut counting = AbortOnDropHandle::new(spawn(std::future::ready(())));
     loop {
@@ -128,8 +125,8 @@ pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
         if !replica.0.disk_space.is_tight() {
             continue;
         }
-        if reclaiming.is_finished() {
-            reclaiming = spawn(reclaim(replica.clone()));
+        if syncing.is_finished() {
+            syncing = spawn(sync_deletions(replica.clone()));
         }
         if evicting.is_finished() {
             evicting = AbortOnDropHandle::new(spawn(evict(replica.clone())));
@@ -234,51 +231,67 @@ async fn is_tight_minority(replica: &Replica) -> bool {
     2 * tight.count() < voters.len()
 }
 
-async fn reclaim(replica: Replica) {
-    let bodies = replica.bodies().clone();
-    // A node that is low has enough space for this. A full one may not.
-    let free = if replica.0.disk_space.is_full() {
-        replica.0.disk.free()
-    } else {
-        u64::MAX
-    };
-    let reclaimed = move || {
-        bodies.store().reclaim(free)?;
-        bodies.store().sync_deletions()
-    };
-    if let Err(error) = holdfast_system::blocking(reclaimed).await.flatten() {
+async fn sync_deletions(replica: Replica) {
+    let synced = replica.bodies().blocking(|it| it.store().sync_deletions());
+    if let Err(error) = synced.await {
         tracing::error!("cannot free the disk space of deleted bodies: {error}");
     }
-    tokio::time::sleep(RECLAIM_EVERY).await;
+    tokio::time::sleep(SYNC_DELETIONS_EVERY).await;
 }
 
-/// Periodically deletes released and abandoned bodies.
+/// Runs a search of all bodies each hour, and sooner if there is a reason.
+struct SearchPace {
+    ended: Instant,
+    took: Duration,
+}
+
+impl SearchPace {
+    fn new() -> Self {
+        Self {
+            ended: Instant::now(),
+            took: Duration::ZERO,
+        }
+    }
+
+    async fn run(&mut self, has_reason: impl FnOnce() -> bool, search: impl Future<Output = ()>) {
+        let delay = (self.took * SEARCH_DELAY_FACTOR).max(SEARCH_DELAY_MIN);
+        let waited = self.ended.elapsed();
+        if waited >= SEARCH_EVERY || waited >= delay && has_reason() {
+            let begun = Instant::now();
+            search.await;
+            (self.ended, self.took) = (Instant::now(), begun.elapsed());
+        }
+    }
+}
+
+/// Periodically deletes released and abandoned bodies, and frees the space of chunks that no body has.
 pub(crate) async fn run_chores(replica: Replica) {
-    let mut searched_at = Instant::now();
-    let mut search_took = Duration::ZERO;
+    let bodies = replica.bodies();
+    let (mut orphans, mut chunks) = (SearchPace::new(), SearchPace::new());
+    let mut snapshots = 0;
     let mut every = tokio::time::interval(CHORES_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut ticker = Ticker::for_task("chores");
     loop {
         ticker.after(every.tick()).await;
-        let bodies = replica.bodies().clone();
         let is_tight = replica.0.disk_space.is_tight();
-        let swept = holdfast_system::blocking(move || bodies.sweep_released(is_tight));
-        if let Err(error) = swept.await.flatten() {
+        if let Err(error) = bodies.blocking(move |it| it.sweep_released(is_tight)).await {
             tracing::error!("cannot delete bodies that are no longer needed: {error}");
         }
-        let delay = if is_tight {
-            (search_took * ORPHAN_SEARCH_DELAY_FACTOR)
-                .clamp(ORPHAN_SEARCH_EVERY_WHEN_TIGHT, ORPHAN_SEARCH_EVERY)
-        } else {
-            ORPHAN_SEARCH_EVERY
-        };
-        if searched_at.elapsed() >= delay {
-            let begun = Instant::now();
-            delete_orphans(&replica).await;
-            searched_at = Instant::now();
-            search_took = begun.elapsed();
+        let installed = replica.0.snapshots_installed.load(Ordering::Relaxed);
+        if std::mem::replace(&mut snapshots, installed) < installed {
+            bodies.note_missed_releases();
         }
+        let may_have_orphans = || bodies.take_missed_releases() || is_tight;
+        (orphans.run(may_have_orphans, delete_orphans(&replica))).await;
+        (chunks.run(|| bodies.store().needs_sweep(), free_chunks(&replica))).await;
+    }
+}
+
+async fn free_chunks(replica: &Replica) {
+    let swept = (replica.bodies()).blocking(|it| it.store().sweep(Sweep::Space));
+    if let Err(error) = swept.await {
+        tracing::error!("cannot free the disk space of deleted bodies: {error}");
     }
 }
 

@@ -1,5 +1,5 @@
 //! Removes what has expired. The leader sweeps the state, and the ledger decides what goes
-//! (`ledger/src/apply/sweep.rs`). Each node frees the disk space of the bodies that it has deleted.
+//! (`ledger/src/apply/sweep.rs`).
 
 use std::time::Duration;
 
@@ -17,10 +17,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 const STEP_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(replica: Replica) {
-    futures::join!(sweep_state(&replica), free_space(&replica));
-}
-
-async fn sweep_state(replica: &Replica) {
+    let replica = &replica;
     let mut last = Instant::now();
     let mut every = tokio::time::interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -76,18 +73,4 @@ async fn sweep(replica: &Replica, has_more: fn(&Replica) -> bool) -> bool {
         }
     }
     false
-}
-
-/// The body store frees space only while it writes. So a node would keep the mail of an outage on its disk for as long
-/// as little new mail comes.
-async fn free_space(replica: &Replica) {
-    loop {
-        tokio::time::sleep(SWEEP_EVERY).await;
-        let free = replica.0.disk.free();
-        let bodies = replica.bodies().clone();
-        let freed = holdfast_system::blocking(move || bodies.store().reclaim(free));
-        if let Err(error) = freed.await.flatten() {
-            tracing::error!("cannot free the disk space of deleted bodies: {error}");
-        }
-    }
 }

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use holdfast_ledger::Command;
+use holdfast_storage::Sweep;
 use holdfast_system::blocking;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use crate::Replica;
+use crate::{Bodies, Replica};
 
 /// How long entries and bodies stay after they are chosen, so that a follower that is a little behind needs no
 /// snapshot.
@@ -26,26 +27,32 @@ const WAIT_TIME_MAX: Duration = Duration::from_secs(120);
 const WAIT_POLL: Duration = Duration::from_millis(500);
 
 impl Replica {
-    /// When this returns, no file of the databases has anything that the state had dropped before the call. It reads
-    /// and writes all bodies once, while the node goes on working.
+    /// When this returns, no file of the stores has anything that the state had dropped before the call. It rewrites
+    /// the ledger's database, while the node goes on working.
     ///
     /// # Errors
-    /// There is no quorum or too little disk space, or a reader keeps old rows. A later call does the rest.
+    /// There is no quorum or too little disk space, a reader keeps old rows, or the bodies of an earlier release are
+    /// still being moved. A later call does the rest.
     pub fn wipe(&self) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
+            let is_moved = || Ok(self.bodies().store().old_bytes().is_none());
+            wait(
+                "the bodies of an earlier release are still being moved",
+                is_moved,
+            )
+            .await?;
             let upto = self.applied_index();
             let unneeded = self.bodies().blocking(|it| it.unneeded()).await?;
             sleep(FOLLOWER_GRACE).await;
             // An entry that will be refused may name one of these bodies, and a follower needs the body for it.
             self.apply_an_entry().await?;
-            let bodies = self.bodies().clone();
-            blocking(move || {
-                (unneeded.chunks(1024)).try_for_each(|ids| bodies.store().delete(ids))
-            })
-            .await??;
+            let erase = move |bodies: &Bodies| {
+                bodies.store().delete(&unneeded)?;
+                bodies.store().sweep(Sweep::Erasure)
+            };
+            self.bodies().blocking(erase).await?;
             self.purge_log(upto).await?;
-            self.wipe_ledger().await?;
-            self.wipe_bodies().await
+            self.wipe_ledger().await
         })
     }
 
@@ -88,20 +95,6 @@ impl Replica {
         wait("a copy or a long list still reads old rows", is_free).await?;
         let free = self.0.disk.free();
         blocking(move || store.rewrite(free)).await?
-    }
-
-    async fn wipe_bodies(&self) -> io::Result<()> {
-        self.bodies().drop_bad_copies().await?;
-        let bodies = self.bodies().clone();
-        let free = self.0.disk.free();
-        let mut old = blocking(move || bodies.store().rewrite_keys(free)).await??;
-        while !old.are_gone()? {
-            let bodies = self.bodies().clone();
-            let free = self.0.disk.free();
-            let old = old.clone();
-            blocking(move || bodies.store().rewrite_oldest(&old, free)).await??;
-        }
-        Ok(())
     }
 }
 
