@@ -4,9 +4,11 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use holdfast_mail::{BodyRef, MessageId};
-use holdfast_system::blocking;
+use holdfast_system::{blocking, spawn};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::Bodies;
@@ -39,7 +41,8 @@ impl Bodies {
                 }
             };
             Ok(BodyReader {
-                inner,
+                ahead: read_ahead(inner),
+                has_failed: false,
                 body: *body,
                 bodies: self.clone(),
             })
@@ -61,26 +64,45 @@ impl Bodies {
 
 /// A body that is being read in chunks. The last chunk is returned only if the digest of the complete body matches.
 pub struct BodyReader {
-    inner: holdfast_storage::Reader,
+    /// `None` after the last chunk, and after an error.
+    ahead: Option<ChunkRead>,
+    has_failed: bool,
     body: BodyRef,
     bodies: Bodies,
 }
 
+type ChunkRead = JoinHandle<io::Result<(Option<Bytes>, holdfast_storage::Reader)>>;
+
+/// Reads the next chunk while the caller sends the last one, because no cache has it.
+fn read_ahead(mut reader: holdfast_storage::Reader) -> Option<ChunkRead> {
+    (reader.next_len() > 0).then(|| {
+        let read = blocking(move || Ok((reader.next()?, reader)));
+        spawn(read.map(Result::flatten))
+    })
+}
+
 impl BodyReader {
     pub async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        if self.inner.next_len() == 0 {
-            return Ok(None);
+        let Some(ahead) = &mut self.ahead else {
+            return if self.has_failed {
+                Err(BodyError::Damaged(self.body.id))
+            } else {
+                Ok(None)
+            };
+        };
+        match ahead.await.map_err(io::Error::other).flatten() {
+            Ok((chunk, reader)) => {
+                self.ahead = read_ahead(reader);
+                Ok(chunk)
+            }
+            Err(error) => {
+                (self.ahead, self.has_failed) = (None, true);
+                self.bodies.replace_copy(self.body.id, &error)?;
+                Err(match error.kind() {
+                    io::ErrorKind::InvalidData => BodyError::Damaged(self.body.id),
+                    _ => error.into(),
+                })
+            }
         }
-        // A clone reads, so that no chunk is skipped if the caller stops waiting.
-        let mut reader = self.inner.clone();
-        let (chunk, reader) = blocking(move || (reader.next(), reader)).await?;
-        self.inner = reader;
-        chunk.or_else(|error| {
-            self.bodies.replace_copy(self.body.id, &error)?;
-            Err(match error.kind() {
-                io::ErrorKind::InvalidData => BodyError::Damaged(self.body.id),
-                _ => error.into(),
-            })
-        })
     }
 }

@@ -22,7 +22,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -108,6 +108,8 @@ struct Inner {
     /// The newest segment that had a body when the store was opened.
     last_of_earlier_run: u64,
     writers: AtomicU64,
+    /// A complete body waits for the flusher. Otherwise that only writes the queued chunks.
+    needs_sync: AtomicBool,
     needs_sweep: AtomicBool,
     can_punch_holes: AtomicBool,
     /// Space was freed after the last [`BodyStore::sync_deletions`].
@@ -216,13 +218,20 @@ impl BodyStore {
             id_cache: Arc::default(),
             last_of_earlier_run,
             writers: AtomicU64::new(0),
+            needs_sync: AtomicBool::new(false),
             needs_sweep: AtomicBool::new(true),
             can_punch_holes: AtomicBool::new(true),
             has_freed: AtomicBool::new(false),
         });
         let flush = {
             let inner = inner.clone();
-            move || inner.segments.sync()
+            move || {
+                if inner.needs_sync.swap(false, Ordering::SeqCst) {
+                    inner.segments.sync()
+                } else {
+                    inner.segments.write_queued()
+                }
+            }
         };
         let flusher = Flusher::start("bodies-flush", dir.to_owned(), options, flush, |_| Ok(()));
         let flusher = flusher.map_err(in_dir)?;
@@ -321,7 +330,7 @@ impl BodyStore {
 
     /// Behaves from now on as on a file system without holes.
     pub fn refuse_holes(&self) {
-        (self.0.can_punch_holes).store(false, std::sync::atomic::Ordering::Relaxed);
+        (self.0.can_punch_holes).store(false, Ordering::Relaxed);
     }
 
     /// Damages the first chunk of a body, like silent corruption of the disk.

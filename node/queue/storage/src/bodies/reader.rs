@@ -22,7 +22,6 @@ fn not_here(id: MessageId) -> io::Error {
 }
 
 /// A body that is being read. The last chunk is returned only if the complete body has the right digest.
-#[derive(Clone)]
 pub struct Reader {
     store: Arc<Inner>,
     id: MessageId,

@@ -24,7 +24,7 @@ pub(super) const SEGMENT_BYTES: u64 = 64 << 20;
 pub(super) const BLOCK_BYTES: usize = 4096;
 
 /// The most bytes of one write.
-const BUFFER_BYTES: usize = 4 * CHUNK_BYTES;
+const BUFFER_BYTES: usize = 16 * CHUNK_BYTES;
 
 const BTRFS_MAGIC: u32 = 0x9123_683e;
 

@@ -13,7 +13,7 @@ use super::segments::WriterKey;
 use super::{BodyStore, CHUNK_BYTES, End, Inner, Running};
 use crate::cost::Cost;
 
-/// With this many bytes in the queue, the store flushes although no body is complete.
+/// With this many bytes in the queue, the store writes them although no body is complete.
 const EARLY_FLUSH_BYTES: u64 = 2 << 20;
 
 /// With more bytes in the queue, writers slow down to the speed of the disk.
@@ -223,6 +223,7 @@ impl Writer {
         if mutant("row-before-segment-sync") {
             let _written = chunks.store.rows.lock().write(&[chunks.row(end)]);
         }
+        self.store.needs_sync.store(true, Ordering::SeqCst);
         self.store.flusher.flushed(move |synced| {
             let written = synced.and_then(|()| chunks.write_row(end));
             if written.is_ok() && row_flush == RowFlush::Own && !mutant("body-row-not-flushed") {
