@@ -16,6 +16,7 @@ const FOREIGN: &[&str] = &[
     "failed printing to std",
     " (os error",
     "No such file or directory",
+    r#"[CFOptions \"bodies\"]"#,
     "not valid for name",
     "invalid peer certificate",
     "expected a string",

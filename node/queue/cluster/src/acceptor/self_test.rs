@@ -263,7 +263,8 @@ impl crate::Bodies {
     /// The ids of the bodies on this disk, but for those of self-tests. The youngest comes first.
     pub(crate) fn ids_of_mail(&self) -> Vec<holdfast_mail::MessageId> {
         let mut ids = self.store().ids(None, usize::MAX).unwrap();
-        ids.retain(|id| !self.store().chunk(*id, 0).is_ok_and(|it| it == BODY));
+        let is_test = |end: holdfast_storage::End| end.digest == *blake3::hash(BODY).as_bytes();
+        ids.retain(|id| !self.store().end(*id).unwrap().is_some_and(is_test));
         ids
     }
 }

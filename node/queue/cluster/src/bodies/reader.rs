@@ -90,19 +90,20 @@ impl BodyReader {
                 Ok(None)
             };
         };
-        match ahead.await.map_err(io::Error::other).flatten() {
-            Ok((chunk, reader)) => {
-                self.ahead = read_ahead(reader);
-                Ok(chunk)
+        let read = ahead.await.map_err(io::Error::other).flatten();
+        let (chunk, reader) = read.map_err(|error| self.fail(error))?;
+        self.ahead = read_ahead(reader);
+        Ok(chunk)
+    }
+
+    fn fail(&mut self, error: io::Error) -> BodyError {
+        (self.ahead, self.has_failed) = (None, true);
+        match self.bodies.replace_copy(self.body.id, &error) {
+            Err(error) => error.into(),
+            Ok(()) if error.kind() == io::ErrorKind::InvalidData => {
+                BodyError::Damaged(self.body.id)
             }
-            Err(error) => {
-                (self.ahead, self.has_failed) = (None, true);
-                self.bodies.replace_copy(self.body.id, &error)?;
-                Err(match error.kind() {
-                    io::ErrorKind::InvalidData => BodyError::Damaged(self.body.id),
-                    _ => error.into(),
-                })
-            }
+            Ok(()) => error.into(),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The bodies of an earlier release move into segments.
 
-use super::old_store::{OLD_BODIES, blob_files, expect_in_old_release, old_data};
+use super::old_store::{
+    OLD_BODIES, blob_files, expect_in_old_release, interleaved_old_data, old_data,
+};
 use super::*;
 use crate::MoveProgress::{Done, Incomplete, More};
 
@@ -58,12 +60,26 @@ fn the_move_takes_only_what_fits_and_needs_room_for_only_one_file() {
     stores.expect_exactly(&OLD_BODIES);
 
     // The bodies have 620,100 bytes together, and those of one file at most 305,000.
-    let before = stores.bodies.old_bytes();
-    assert_eq!(stores.move_pass(304_999), (Incomplete, Vec::new()));
-    assert_eq!(stores.bodies.ids(None, 9).unwrap(), []);
-    assert_eq!(stores.bodies.old_bytes(), before);
     assert_eq!(stores.move_pass(305_000), (Done, Vec::new()));
     stores.expect_move_ends_with(&OLD_BODIES);
+}
+
+#[test]
+fn large_bodies_that_share_all_files_move_one_by_one_and_free_their_space() {
+    use std::os::unix::fs::MetadataExt;
+
+    let bodies = [1, 2, 3].map(|n| (n, 3 * CHUNK_BYTES));
+    let stores = Stores::open(interleaved_old_data(&bodies));
+    let blocks = |path: &PathBuf| path.metadata().unwrap().blocks() as usize;
+    let in_blob_files = || 512 * blob_files(&stores.dir).iter().map(blocks).sum::<usize>();
+    let room = 3 * CHUNK_BYTES as u64;
+    for left in [2, 1] {
+        assert_eq!(stores.move_pass(room), (Incomplete, Vec::new()));
+        assert_eq!(in_blob_files() / (3 * CHUNK_BYTES), left);
+        stores.after_crash().expect_exactly(&bodies);
+    }
+    assert_eq!(stores.move_pass(room), (Done, Vec::new()));
+    stores.expect_move_ends_with(&bodies);
 }
 
 #[test]

@@ -84,6 +84,23 @@ pub(super) fn old_data() -> TempDir {
     dir
 }
 
+/// Each blob file has one chunk of each body. Another body has broken off, and has lost its first chunk.
+pub(super) fn interleaved_old_data(bodies: &[(u64, usize)]) -> TempDir {
+    let dir = in_memory();
+    drop(open(&dir.path().join("ledger")));
+    let db = open_old(dir.path());
+    db.put(key(UNFINISHED, 1), content(UNFINISHED, 5_000))
+        .unwrap();
+    let rows = Vec::from_iter(bodies.iter().map(|(n, len)| rows_of(*n, *len)));
+    for number in 0..rows[0].len() {
+        for (key, value) in rows.iter().map(|body| &body[number]) {
+            db.put(key, value).unwrap();
+        }
+        db.flush().unwrap();
+    }
+    dir
+}
+
 pub(super) fn blob_files(dir: &TempDir) -> Vec<PathBuf> {
     files(&dir.path().join("bodies"), "blob")
 }
