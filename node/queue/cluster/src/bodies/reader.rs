@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, Ready, ready};
 use holdfast_mail::{BodyRef, MessageId};
 use holdfast_system::{blocking, spawn};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::Bodies;
+
+const SMALL_BYTES_MAX: u64 = 32 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
@@ -41,7 +43,7 @@ impl Bodies {
                 }
             };
             Ok(BodyReader {
-                ahead: read_ahead(inner),
+                ahead: read_first(inner),
                 has_failed: false,
                 body: *body,
                 bodies: self.clone(),
@@ -71,13 +73,25 @@ pub struct BodyReader {
     bodies: Bodies,
 }
 
-type ChunkRead = JoinHandle<io::Result<(Option<Bytes>, holdfast_storage::Reader)>>;
+type ReadResult = io::Result<(Option<Bytes>, holdfast_storage::Reader)>;
+type ChunkRead = Either<Ready<ReadResult>, JoinHandle<ReadResult>>;
 
-/// Reads the next chunk while the caller sends the last one, because no cache has it.
+/// The kernel has usually read a small body ahead, and another thread would then cost more than the read.
+fn read_first(mut reader: holdfast_storage::Reader) -> Option<ChunkRead> {
+    let is_cached = reader.use_page_cache();
+    if is_cached && reader.end().len <= SMALL_BYTES_MAX {
+        return Some(Either::Left(ready(
+            reader.next().map(|chunk| (chunk, reader)),
+        )));
+    }
+    read_ahead(reader)
+}
+
+/// Reads the next chunk while the caller sends the last one.
 fn read_ahead(mut reader: holdfast_storage::Reader) -> Option<ChunkRead> {
     (reader.next_len() > 0).then(|| {
         let read = blocking(move || Ok((reader.next()?, reader)));
-        spawn(read.map(Result::flatten))
+        Either::Right(spawn(read.map(Result::flatten)))
     })
 }
 
@@ -90,7 +104,10 @@ impl BodyReader {
                 Ok(None)
             };
         };
-        let read = ahead.await.map_err(io::Error::other).flatten();
+        let read = match ahead {
+            Either::Left(read) => read.await,
+            Either::Right(task) => task.await.map_err(io::Error::other).flatten(),
+        };
         let (chunk, reader) = read.map_err(|error| self.fail(error))?;
         self.ahead = read_ahead(reader);
         Ok(chunk)

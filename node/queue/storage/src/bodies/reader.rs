@@ -27,6 +27,7 @@ pub struct Reader {
     id: MessageId,
     location: Location,
     next: usize,
+    is_cached: bool,
     hasher: Box<blake3::Hasher>,
 }
 
@@ -37,6 +38,7 @@ impl Reader {
             id,
             location,
             next: 0,
+            is_cached: false,
             hasher: Box::default(),
         }
     }
@@ -48,6 +50,18 @@ impl Reader {
     /// Whether the body is in the store of an earlier release. Then only reading it shows that its files are there.
     pub fn is_in_old_store(&self) -> bool {
         matches!(self.location, Location::OldStore(_))
+    }
+
+    /// Reads through the page cache if that is safe, and returns whether it is. A backlog is read mostly in the order of
+    /// its segments, so the kernel can read ahead. A check must not call this, because the cache hides damage.
+    pub fn use_page_cache(&mut self) -> bool {
+        self.is_cached = match &self.location {
+            Location::Segments(row) => {
+                (row.places.last()).is_some_and(|last| self.store.segments.is_closed(*last))
+            }
+            Location::OldStore(_) => false,
+        };
+        self.is_cached
     }
 
     /// The length of the next chunk. 0 after the last one.
@@ -87,13 +101,16 @@ impl Reader {
             if location == self.location {
                 return Err(error);
             }
-            self.location = location;
+            (self.location, self.is_cached) = (location, false);
             self.read()
         })
     }
 
     fn read(&self) -> io::Result<Bytes> {
         match &self.location {
+            Location::Segments(row) if self.is_cached => {
+                self.store.segments.read_cached(row.places[self.next])
+            }
             Location::Segments(row) => self.store.segments.read(row.places[self.next]),
             Location::OldStore(_) => self.store.old.chunk(self.id, self.next),
         }

@@ -240,6 +240,20 @@ impl Segments {
         Ok(Bytes::from(buffer).slice(begin..begin + place.len))
     }
 
+    /// Whether nothing more is written to the chunk's segment.
+    pub(super) fn is_closed(&self, place: Place) -> bool {
+        let tail = self.tail.lock();
+        place.segment() < (tail.next - tail.queued_bytes()) / SEGMENT_BYTES
+    }
+
+    /// Reads through the page cache, so that the kernel reads ahead. Only a closed segment may be read like this,
+    /// because not every file system keeps its cache right beside direct writes.
+    pub(super) fn read_cached(&self, place: Place) -> io::Result<Bytes> {
+        let mut chunk = vec![0; place.len];
+        File::open(self.path(place.segment()))?.read_exact_at(&mut chunk, place.offset())?;
+        Ok(chunk.into())
+    }
+
     /// Fails as [`Self::read`] would if the segment is gone or too short, and reads nothing.
     pub(super) fn check_length(&self, place: Place) -> io::Result<()> {
         let len = self.path(place.segment()).metadata()?.len();
