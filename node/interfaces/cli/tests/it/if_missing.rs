@@ -47,7 +47,7 @@ const CREATE_NOTHING: &str = "status, events, top, doctor, audit, usage, brand, 
     plan set, plan list, plan show, plan remove,
     cluster status, cluster leave, cluster transfer-leader, cluster dns, cluster acme show, cluster acme stop,
     cluster settings, cluster finalize-upgrade, cluster recover inspect, cluster nodes-back,
-    node replace, node drain, node undrain, snapshot inspect,
+    node replace, node drain, node undrain, node prepare-downgrade, snapshot inspect,
     drill list, drill show, drill stop, drill schedule list, drill schedule remove,
     access list, access revoke, access token list, access token remove";
 

@@ -73,9 +73,9 @@ fn large_bodies_that_share_all_files_move_one_by_one_and_free_their_space() {
     let blocks = |path: &PathBuf| path.metadata().unwrap().blocks() as usize;
     let in_blob_files = || 512 * blob_files(&stores.dir).iter().map(blocks).sum::<usize>();
     let room = 3 * CHUNK_BYTES as u64;
-    for left in [2, 1] {
+    for left_max in [2, 1] {
         assert_eq!(stores.move_pass(room), (Incomplete, Vec::new()));
-        assert_eq!(in_blob_files() / (3 * CHUNK_BYTES), left);
+        assert!(in_blob_files() < left_max * 3 * CHUNK_BYTES + CHUNK_BYTES);
         stores.after_crash().expect_exactly(&bodies);
     }
     assert_eq!(stores.move_pass(room), (Done, Vec::new()));
