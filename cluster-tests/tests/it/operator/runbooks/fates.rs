@@ -82,6 +82,11 @@ pub(super) fn miss_mail(stage: &mut Stage) {
     stage.must(&["domain", "set", DOMAIN, "--lifetime", "10m", "--yes"]);
     hold_mail(stage);
     stage.post(&stage.member());
+    // Until the cluster has recorded the outage, it queues expired mail again by itself.
+    wait_for("the outage", || {
+        let outages = stage.lines(&["domain", "outages", DOMAIN]);
+        outages.iter().any(|it| it["until"].is_null()).then_some(())
+    });
     let missed = wait_for("missed mail", || {
         pass(&stage.sandbox, "11m");
         stage.sandbox.settle();
