@@ -142,7 +142,7 @@ enum Step {
 pub(crate) trait Server {
     /// Where it takes mail.
     fn addresses(&self) -> Vec<SocketAddr>;
-    /// Where a node that does not lead takes mail, or the only node.
+    /// Where a node that does not lead accepts mail, or the only node.
     fn follower(&self) -> io::Result<SocketAddr> {
         Ok(self.addresses()[0])
     }

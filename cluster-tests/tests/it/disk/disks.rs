@@ -178,7 +178,7 @@ fn fill_and_deliver_a_third(size: Size) {
         });
     }
 
-    // Two disks are so full that the domains with a queue get no mail. The third one takes no mail at all.
+    // Two disks are so full that the domains with a queue get no mail. The third one accepts no mail at all.
     let (tight, restarted) = (free_min / 16 * 19, "n3");
     run.began(Fault::DiskFull, &names);
     for name in &names {
