@@ -58,9 +58,13 @@ async fn move_all(replica: &Replica, mut body_move: BodyMove) {
             });
             (progress, body_move)
         });
-        let Ok((progress, rest)) = step.await else {
-            // The runtime is stopping.
-            return std::future::pending().await;
+        let (progress, rest) = match step.await {
+            Ok(stepped) => stepped,
+            Err(error) => {
+                tracing::error!("the move of old bodies has stopped until the next start: {error}");
+                // A return would let the caller remove the old store, which still has bodies.
+                return std::future::pending().await;
+            }
         };
         body_move = rest;
         match progress {
