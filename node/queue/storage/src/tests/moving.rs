@@ -83,6 +83,21 @@ fn large_bodies_that_share_all_files_move_one_by_one_and_free_their_space() {
 }
 
 #[test]
+fn a_blob_file_that_does_not_open_keeps_no_other_body_from_moving() {
+    let dir = old_data();
+    let first = blob_files(&dir).into_iter().min().unwrap();
+    std::fs::remove_file(&first).unwrap();
+    std::fs::create_dir(&first).unwrap();
+    let stores = Stores::open(dir);
+    // The node deletes or fetches each body that a pass reports.
+    for hit in [3, 1] {
+        assert_eq!(stores.move_pass(u64::MAX), (Incomplete, vec![id(hit)]));
+        stores.delete(&[hit]);
+    }
+    assert_eq!(stores.bodies.ids(None, 9).unwrap(), [7, 6, 5, 4, 2].map(id));
+}
+
+#[test]
 fn bodies_that_are_deleted_during_the_move_stay_deleted_and_new_ones_stay() {
     let stores = Stores::open(old_data());
     let mut body_move = stores.bodies.begin_move().unwrap();

@@ -132,8 +132,10 @@ impl BodyMove {
         room: u64,
         unreadable: &mut Vec<(MessageId, io::Error)>,
     ) -> io::Result<()> {
-        let file = File::options().read(true).write(true).open(path)?;
-        // The search finds the bodies of a file that cannot be listed.
+        // The search finds the bodies of a file that cannot be opened or listed, and reports those that it cannot read.
+        let Ok(file) = File::options().read(true).write(true).open(path) else {
+            return Ok(());
+        };
         let Some(chunks) = blob_files::chunks_in(&file)? else {
             return Ok(());
         };
