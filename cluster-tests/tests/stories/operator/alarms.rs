@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, within};
+use holdfast_cluster_tests::harness::{Sandbox, wait_for, within};
 use holdfast_cluster_tests::story::{Hook, Mailbox, pass};
 
 use crate::customer::notices::{add_hook, behind};
@@ -57,6 +57,53 @@ fn a_dead_node_is_told_once_then_weekly_and_at_its_end() {
 
         hook.wait_for("/chat", "HoldfastNodeDown");
         assert!(hook.requests("/json").is_empty());
+    });
+}
+
+#[test]
+#[ignore = "needs ops/test"]
+fn a_time_without_a_quorum_is_told_once_and_stays_in_the_audit() {
+    apart(|| {
+        const WORDS: &str = "no mail was accepted from 20";
+        let (primary, mut elsewhere) = (Mailbox::new(), Mailbox::new());
+        elsewhere.come_up();
+        let relay = ["--relay", &elsewhere.address().to_string()];
+        let mut sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &relay);
+        sandbox.set_up("n1", &["notify", "add", ONCALL]);
+        let code = behind(&elsewhere.wait_for(1)[0], "Your code: ");
+        sandbox.set_up("n1", &["notify", "confirm", ONCALL, &code]);
+        let expect_told = |sandbox: &Sandbox, times: usize| {
+            let notices = || {
+                let mail = elsewhere.received();
+                mail.iter()
+                    .filter(|it| it.subject().contains(WORDS))
+                    .count()
+            };
+            wait_for("the notice", || (notices() >= times).then_some(()));
+            sandbox.settle();
+            assert_eq!(notices(), times);
+            let audit = sandbox.ask("n1", &["audit"]).stdout;
+            let audit = String::from_utf8_lossy(&audit);
+            assert_eq!(audit.matches(WORDS).count(), times, "{audit}");
+        };
+
+        pass(&sandbox, "12m");
+        expect_told(&sandbox, 0);
+
+        for name in sandbox.names() {
+            sandbox.kill(&name);
+        }
+        pass(&sandbox, "12m");
+        for name in sandbox.names() {
+            sandbox.restart(&name);
+        }
+        sandbox.wait_until_healthy();
+        expect_told(&sandbox, 1);
+
+        // Neither a new leader nor the end of the stored alarm repeats the notice.
+        sandbox.set_up("n1", &["cluster", "transfer-leader"]);
+        pass(&sandbox, "1h");
+        expect_told(&sandbox, 1);
     });
 }
 

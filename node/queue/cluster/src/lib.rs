@@ -86,6 +86,7 @@ pub use membership::redundancy::Census;
 pub use ordered_watch::OrderedWatch;
 pub use raft::clock::{follow as follow_clock, now, set as set_clock};
 pub use raft::propose::ProposeError;
+pub use raft::standstill::Standstill;
 pub use raft::timing::{SNAPSHOT_EVERY, WanProfile};
 pub use rpc::requests::PeerRequest;
 pub use status::commit_mark::CommitMark;

@@ -283,6 +283,8 @@ async fn propose_as_leader(replica: &Arc<Inner>, mut proposal: Proposal, sender:
             Err(error) => return Try::Not(error.to_string()),
         };
     }
+    let standstills = &replica.peers.clock.standstills;
+    standstills.note_stamp(proposal.batch.at);
     // The gate also protects the leader's own log.
     if let Err(closed) = gate::before_proposal(&replica.bodies, &proposal, sender).await {
         return Try::Not(closed.to_string());

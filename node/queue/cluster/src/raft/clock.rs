@@ -15,6 +15,8 @@ use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::standstill::StandstillFinder;
+
 /// How far the time of a batch may be from the median, milliseconds. This is more than an answer takes, and less
 /// than any duration that the ledger measures.
 const SKEW_MAX_MS: u64 = 2_000;
@@ -26,6 +28,7 @@ const REPORT_TTL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct Clock {
     reports: Mutex<Reports>,
+    pub(crate) standstills: StandstillFinder,
 }
 
 #[derive(Default)]
@@ -46,6 +49,12 @@ impl Clock {
 
     /// Records the logged time after an entry was applied.
     pub(crate) fn logged(&self, at: Timestamp) {
+        let agreed = self.reports.lock().agreed(now());
+        self.standstills.note_entry(at, agreed);
+        self.advance(at);
+    }
+
+    fn advance(&self, at: Timestamp) {
         let mut reports = self.reports.lock();
         if reports.logged.is_none_or(|(last, _)| at > last) {
             reports.logged = Some((at, Instant::now()));
@@ -54,8 +63,9 @@ impl Clock {
 
     /// Records the logged time of a stored state or a snapshot. Its age is unknown, so it is only a lower bound.
     pub(crate) fn logged_earlier(&self, at: Timestamp) {
+        self.standstills.note_state(at);
         if at > self.time() {
-            self.logged(at);
+            self.advance(at);
         }
     }
 

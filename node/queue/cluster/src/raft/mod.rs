@@ -18,6 +18,7 @@ pub(crate) mod runtime;
 pub(crate) mod snapshot;
 pub(crate) mod snapshot_transfer;
 pub(crate) mod stall;
+pub(crate) mod standstill;
 pub(crate) mod state_machine;
 pub(crate) mod stoppable;
 pub(crate) mod timing;

@@ -18,6 +18,9 @@ pub const LAG_MAX: Duration = Duration::from_secs(3);
 /// A node that has just started may lack this many entries before it has measured a time.
 const ENTRIES_BEHIND_MAX: u64 = 64;
 
+/// An election leaves a node without a quorum for a shorter time.
+const QUORUM_LOST_AFTER: Duration = Duration::from_secs(5);
+
 #[derive(Default)]
 pub(crate) struct Lag(Mutex<Measured>);
 
@@ -66,9 +69,15 @@ impl Replica {
 pub(crate) async fn measure(replica: Replica) {
     // The commits that are waited for, and since when.
     let mut awaited = None;
+    let mut quorum_at = Instant::now();
     loop {
         replica.0.check_timer.tick().await;
         let now = Instant::now();
+        if replica.has_quorum() {
+            quorum_at = now;
+        } else if now - quorum_at >= QUORUM_LOST_AFTER {
+            replica.0.peers.clock.standstills.note_lost_quorum();
+        }
         let mut measured = *replica.0.lag.0.lock();
         let was_behind = measured.behind_since.is_some();
         let term = replica.term_with_live_leader();

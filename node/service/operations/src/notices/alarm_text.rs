@@ -25,7 +25,10 @@ pub(super) fn paragraphs(event: &Event) -> Vec<String> {
     let describe = |alarm: &Alarm| {
         let text = plain(&alarm.text);
         let since = Timestamp(alarm.since_ms).minute();
-        if is_over {
+        if is_over && alarm.told_ms == 0 {
+            // No notice could be sent while the fault lasted, so this one explains it.
+            format!("The cluster works again, but {text}. {}", plain(&alarm.fix))
+        } else if is_over {
             let until = Timestamp(alarm.gone_ms).minute();
             format!("This has ended at {until}: {text}. It began at {since}.")
         } else {

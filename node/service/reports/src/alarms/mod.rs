@@ -2,12 +2,15 @@
 //!
 //! The leader looks for these faults, and `schedule.rs` decides which notices are due. An *alarm* is what the ledger
 //! remembers of a fault, so that a new leader neither repeats a notice nor begins to count anew.
+//!
+//! `standstills.rs` reports a time without a quorum, when it is over.
 
 mod schedule;
+mod standstills;
 
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use holdfast_context::Cluster;
 use holdfast_ledger::members::{alarm, readiness};
 use holdfast_ledger::{Command, KvError, KvRead, query};
@@ -36,6 +39,9 @@ const MAINTENANCE_TIME: Duration = Duration::from_secs(86_400);
 /// The key of a node's alarm begins with this. A node has one alarm, whatever its faults are.
 const NODE: &str = "node ";
 
+/// The key of a standstill begins with this, and ends with the time of its beginning.
+const STANDSTILL: &str = "standstill ";
+
 pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let watching = async {
@@ -47,7 +53,8 @@ pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> 
                 }
             }
         };
-        stop.run_until_cancelled(watching).await;
+        let both = join(watching, standstills::report_all(&cluster));
+        stop.run_until_cancelled(both).await;
     })
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_ledger::members::alarm::{ALARM_BYTES_MAX, ALARMS_MAX, Alarm};
 use holdfast_mail::Timestamp;
 
-use super::NODE;
+use super::{NODE, STANDSTILL};
 
 /// A reboot is shorter. The times of a node that comes and goes add up.
 const LASTING: Duration = Duration::from_secs(10 * 60);
@@ -96,8 +96,8 @@ pub(super) fn review(
             gone_ms,
             ..old.clone()
         };
-        let may_return = alarm.key.starts_with(NODE) && age(gone_ms) < STEADY;
-        if may_return && review.open.len() < ALARMS_MAX {
+        let lingers = alarm.key.starts_with(NODE) || alarm.key.starts_with(STANDSTILL);
+        if lingers && age(gone_ms) < STEADY && review.open.len() < ALARMS_MAX {
             review.open.push(alarm);
         } else if alarm.told_ms > 0 {
             review.cleared.push(alarm);

@@ -12,4 +12,5 @@ mod regions;
 mod repeats;
 mod restored;
 mod slow;
+mod standstills;
 mod timers;
