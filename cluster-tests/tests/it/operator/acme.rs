@@ -293,3 +293,58 @@ fn the_name_of_the_portal_is_in_the_certificate_and_never_costs_the_nodes_theirs
         assert_eq!(show(&sandbox, "n1")["tlsa"], whole["tlsa"]);
     });
 }
+
+#[test]
+#[ignore = "needs ops/test"]
+fn the_name_of_an_old_backup_is_in_the_certificate_once_it_leads_to_a_node() {
+    apart(|| {
+        const OLD: &str = "backup.old.test";
+        const WITHOUT: &str = "n1.holdfast.test. A 127.0.1.1\n";
+        let zone = Zone::new(Duration::ZERO);
+        zone.says(WITHOUT);
+        let primary = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let mut sandbox = Sandbox::start(1, "example.test", primary);
+        let http_port = free_port();
+        let file = sandbox.node("n1").config.clone();
+        let text = fs::read_to_string(&file).expect("its file");
+        let text = format!("{text}\n[acme]\nlisten = \"127.0.1.1:{http_port}\"\n");
+        fs::write(&file, text).expect("written");
+        sandbox.kill("n1");
+        sandbox.restart("n1");
+        sandbox.wait_until_healthy();
+        let pebble = authority(&zone, http_port, LIFE);
+        let directory = pebble.directory("localhost");
+        let order = |names: &[&str]| {
+            let command = ["cluster", "acme", "use", "--directory", &directory];
+            let options = ["--agree", "--ca-file", &pebble.authority];
+            sandbox.ask("n1", &[&command[..], &options, names].concat())
+        };
+        let wait_for_names = |has_old: bool| {
+            wait_for("the certificate", || {
+                let names = names_in(&shown(sandbox.node("n1").smtp));
+                (names.contains("Pebble") && names.contains(OLD) == has_old).then_some(())
+            });
+        };
+        for wrong in ["*.old.test", "192.0.2.1", "backup", "a b.test"] {
+            assert!(!order(&["--mx-name", wrong]).status.success(), "{wrong}");
+        }
+
+        // The node gets its certificate, although the name does not lead to it yet.
+        assert!(order(&["--mx-name", "Backup.Old.Test."]).status.success());
+        wait_for_names(false);
+        let reason = wait_for("the reason", || {
+            show(&sandbox, "n1")["left_out"].as_str().map(str::to_owned)
+        });
+        assert!(reason.contains(OLD), "{reason}");
+
+        // The command without the option keeps the name, and orders at once.
+        zone.says(&format!("{WITHOUT}{OLD}. A 127.0.1.1\n"));
+        assert!(order(&[]).status.success());
+        wait_for_names(true);
+        let tlsa = show(&sandbox, "n1")["tlsa"].to_string();
+        assert!(tlsa.contains(&format!("_25._tcp.{OLD}. TLSA")), "{tlsa}");
+
+        assert!(order(&["--mx-name", ""]).status.success());
+        wait_for_names(false);
+    });
+}

@@ -45,6 +45,27 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
             (records(&sandbox)[0] == "example.test. MX 60 n1.holdfast.test.").then_some(())
         });
 
+        // The zone has the name of an old backup MX, which leads to two nodes, and then to all.
+        let old = format!(
+            "{theirs}example.test. MX 70 old.test.\nold.test. A 192.0.2.1\nold.test. A 192.0.2.2\n"
+        );
+        zone.says(&old);
+        let advised = |hosts: &[&str]| {
+            let lines = Vec::from_iter(hosts.iter().map(|it| format!("example.test. MX 70 {it}.")));
+            wait_for("lines with the old name", || {
+                (records(&sandbox) == lines).then_some(())
+            });
+        };
+        advised(&["n3.holdfast.test", "old.test"]);
+        zone.says(&format!("{old}old.test. A 127.0.0.33\n"));
+        advised(&["old.test"]);
+        let found = said(&sandbox, &["domain", "check", DOMAIN]);
+        assert!(found.contains("3 of our 3 nodes come after"), "{found}");
+        assert!(!found.contains("of our nodes are MX hosts"), "{found}");
+        let drain = said(&sandbox, &["node", "drain", "n2", "--dry-run"]);
+        assert!(drain.contains("of 1 domain lead to n2"), "{drain}");
+        assert!(!drain.contains("no node accepts mail"), "{drain}");
+
         // The customer names one node, and that one is lost.
         zone.says(&format!("{theirs}example.test. MX 70 n3.holdfast.test."));
         let one = said(&sandbox, &["domain", "dns", DOMAIN, "--hosts", "1"]);

@@ -1,15 +1,17 @@
 //! The certificate that is ordered for all nodes by ACME.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_ledger::members::acme::{
-    ACME_AUTHORITIES_BYTES_MAX, ACME_CONTACT_BYTES_MAX, ACME_CONTACTS_MAX, ACME_URL_BYTES_MAX,
-    AcmeChange, AcmeDirectory, AcmeNextKey,
+    ACME_AUTHORITIES_BYTES_MAX, ACME_CONTACT_BYTES_MAX, ACME_CONTACTS_MAX, ACME_NAMES_MAX,
+    ACME_URL_BYTES_MAX, AcmeChange, AcmeDirectory, AcmeNextKey,
 };
 use holdfast_ledger::{Command, query};
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::authority;
 use holdfast_net::tls::Authorities;
 use holdfast_operations::acme::{self, Plan, TlsaRecords};
@@ -25,7 +27,16 @@ pub(super) async fn set(call: &Call, request: wire::AcmeSetRequest) -> Result<wi
     is_no_rehearsal(&call.cluster()?)?;
     let view = call.cluster()?.view();
     let change = match request.directory {
-        Some(directory) => AcmeChange::Use(directory_from(directory)?),
+        Some(directory) => {
+            // An operator repeats the command to order at once, which must not cost the certificate a name.
+            let mx_names = if request.mx_names.is_empty() {
+                let known = query::acme(&view)?;
+                known.map(|it| it.directory.mx_names).unwrap_or_default()
+            } else {
+                mx_names_from(&request.mx_names)?
+            };
+            AcmeChange::Use(directory_from(directory, mx_names)?)
+        }
         None => {
             if query::acme(&view)?.is_none() {
                 return Err(holdfast_ledger::Refusal::NoAcme.into());
@@ -40,7 +51,33 @@ pub(super) async fn set(call: &Call, request: wire::AcmeSetRequest) -> Result<wi
     Ok(wire::Empty {})
 }
 
-fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Error> {
+/// The names in A-labels and lower case, sorted. An empty text is no name.
+fn mx_names_from(asked: &[String]) -> Result<Vec<String>, Error> {
+    let parse = |text: &String| {
+        let name = Domain::parse(text).ok().filter(|it| !it.is_literal());
+        let is_host = |name: &String| name.contains('.') && name.parse::<IpAddr>().is_err();
+        name.map(|it| it.to_string())
+            .filter(is_host)
+            .ok_or_else(|| {
+                Error::wrong(format!(
+                    "`{text}` is not a host name, such as backup.example.org"
+                ))
+            })
+    };
+    let names = asked.iter().filter(|it| !it.is_empty()).map(parse);
+    let names = names.collect::<Result<BTreeSet<_>, _>>()?;
+    if names.len() > ACME_NAMES_MAX {
+        return Err(Error::wrong(format!(
+            "a certificate has at most {ACME_NAMES_MAX} names"
+        )));
+    }
+    Ok(Vec::from_iter(names))
+}
+
+fn directory_from(
+    asked: wire::AcmeDirectory,
+    mx_names: Vec<String>,
+) -> Result<AcmeDirectory, Error> {
     let wrong = |why: String| Err(Error::wrong(why));
     if !asked.url.starts_with("https://") || asked.url.len() > ACME_URL_BYTES_MAX {
         return wrong(format!(
@@ -75,6 +112,7 @@ fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Error> {
         url: asked.url,
         contacts: asked.contacts,
         authorities: asked.authorities,
+        mx_names,
     })
 }
 
@@ -117,6 +155,7 @@ pub(super) fn show(call: &Call) -> Result<wire::AcmeReply, Error> {
         return Ok(wire::AcmeReply::default());
     };
     let due_at = plan.due_at();
+    let tlsa = TlsaRecords::read(&view, &plan.mx_hosts())?;
     let certificate = plan.ordered.map(|(issued, at)| wire::AcmeCertificate {
         ends_at_ms: acme::ends_at(&issued).map_or(0, |ends| ends.0),
         directory: issued.directory,
@@ -124,7 +163,6 @@ pub(super) fn show(call: &Call) -> Result<wire::AcmeReply, Error> {
         issued_at_ms: at.0,
     });
     let time = |at: Option<Timestamp>| at.map_or(0, |at| at.0);
-    let tlsa = TlsaRecords::read(&view, &plan.names)?;
     let directory = plan.acme.directory;
     Ok(wire::AcmeReply {
         directory: Some(wire::AcmeDirectory {
@@ -140,6 +178,7 @@ pub(super) fn show(call: &Call) -> Result<wire::AcmeReply, Error> {
         why: plan.acme.why,
         due_at_ms: due_at.0,
         portal_names: plan.acme.portal_names,
+        mx_names: directory.mx_names,
         left_out: plan.acme.left_out.map(|it| it.why).unwrap_or_default(),
         tlsa: tlsa.now,
         next_key: tlsa.next.map(|(use_at, tlsa)| wire::AcmeNextKey {

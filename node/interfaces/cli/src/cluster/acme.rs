@@ -12,8 +12,9 @@ use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
-const USE: &str = r#"Example:
-  holdfast cluster acme use --contact mailto:ops@holdfast.example --agree"#;
+const USE: &str = r#"Examples:
+  holdfast cluster acme use --contact mailto:ops@holdfast.example --agree
+  holdfast cluster acme use --contact mailto:ops@holdfast.example --agree --mx-name backup.example.net"#;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
@@ -33,6 +34,10 @@ pub(crate) enum Acme {
         /// A contact for the authority, such as mailto:ops@example.org; can be repeated
         #[arg(long = "contact", value_name = "URL")]
         contacts: Vec<String>,
+        /// A further name in MX records that resolves to nodes, such as that of an old backup MX; can be repeated.
+        /// Without this option the names stay as they are, and '' removes them
+        #[arg(long = "mx-name", value_name = "HOST")]
+        mx_names: Vec<String>,
         /// Agree to the authority's terms of service, for all orders
         #[arg(long, required = true)]
         agree: bool,
@@ -74,6 +79,7 @@ pub(crate) async fn run(
         Acme::Use {
             directory,
             contacts,
+            mx_names,
             agree: _,
             ca_file,
             dry_run,
@@ -86,6 +92,7 @@ pub(crate) async fn run(
                     authorities: authorities.unwrap_or_default(),
                 }),
                 dry_run,
+                mx_names,
             };
             client::answer("the orders were not changed", client.acme_set(asked)).await?;
             if output.is_json() {
@@ -108,8 +115,8 @@ pub(crate) async fn run(
         Acme::NewKey { after, dry_run } => new_key(client, after, dry_run, output).await?,
         Acme::Stop { dry_run } => {
             let asked = AcmeSetRequest {
-                directory: None,
                 dry_run,
+                ..AcmeSetRequest::default()
             };
             client::answer("the orders were not changed", client.acme_set(asked)).await?;
             if output.is_json() {
@@ -189,6 +196,7 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
             "own_authorities": directory.is_some_and(|it| !it.authorities.is_empty()),
             "has_account": shown.has_account,
             "names": shown.names,
+            "mx_names": shown.mx_names,
             "portal_names": shown.portal_names,
             "left_out": output::non_empty(&shown.left_out),
             "certificate": certificate,
@@ -221,6 +229,9 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
         );
     }
     row("nodes' names", shown.names.join(", "));
+    if !shown.mx_names.is_empty() {
+        row("further MX names", shown.mx_names.join(", "));
+    }
     if !shown.portal_names.is_empty() {
         row("portal's name", shown.portal_names.join(", "));
     }
@@ -255,6 +266,7 @@ fn explain_failures(shown: &AcmeReply) {
     let (kept, missing): (Vec<String>, Vec<String>) = shown
         .portal_names
         .iter()
+        .chain(&shown.mx_names)
         .cloned()
         .partition(|name| certified.is_some_and(|it| it.contains(name)));
     if !shown.left_out.is_empty() {
@@ -273,7 +285,7 @@ fn explain_failures(shown: &AcmeReply) {
         }
         if !kept.is_empty() {
             eprintln!(
-                "If {} fails, it is left out only in the certificate's last week, or when no node has it in portal.url.",
+                "If {} fails, it is left out only in the certificate's last week, or when it is no longer in portal.url or --mx-name.",
                 kept.join(", ")
             );
         }

@@ -134,6 +134,7 @@ pub(crate) fn commands() -> Vec<Command> {
             url: "https://ca.example/dir".to_owned(),
             contacts: vec!["mailto:ann@example.org".to_owned()],
             authorities: "PEM".to_owned(),
+            mx_names: Vec::new(),
         })),
         acme(AcmeChange::Stop),
         acme(AcmeChange::Try { tries: 2 }),

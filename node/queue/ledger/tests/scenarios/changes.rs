@@ -186,7 +186,7 @@ pub(crate) fn acme_change(verb: &str, rest: &[&str]) -> Option<AcmeChange> {
         ("use", [url, contacts @ ..]) => AcmeChange::Use(AcmeDirectory {
             url: directory(url),
             contacts: contacts.iter().skip(1).map(|it| (*it).to_owned()).collect(),
-            authorities: String::new(),
+            ..AcmeDirectory::default()
         }),
         ("stop", []) => AcmeChange::Stop,
         ("try", [tries]) => AcmeChange::Try {

@@ -11,7 +11,7 @@ mod spf;
 mod tests;
 mod zone;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::Domain;
@@ -86,7 +86,7 @@ pub struct Evidence {
     /// MX hosts of the cluster whose certificate the domain's MTA-STS policy or their TLSA records do not admit, each
     /// with the name of that rule.
     pub untrusted: Vec<(String, &'static str)>,
-    /// The MX hosts whose certificates MTA-STS or DANE constrains, and could not be checked because the node is silent.
+    /// The nodes whose certificates MTA-STS or DANE constrains, and could not be checked because the node is silent.
     pub unverified: Vec<String>,
 }
 
@@ -199,6 +199,11 @@ impl Evidence {
         pairs.collect()
     }
 
+    /// The own names of the nodes behind the MX hosts. One host can lead to several nodes, and several to one.
+    fn nodes_behind_mx(&self) -> BTreeSet<&str> {
+        self.named_nodes().into_iter().map(|it| it.1).collect()
+    }
+
     fn addresses(&self, name: &str) -> &[IpAddr] {
         self.hosts.get(name).map_or(&[][..], |host| &host.addresses)
     }
@@ -209,8 +214,7 @@ impl Evidence {
     }
 
     fn is_node(&self, host: &str, node: &str) -> bool {
-        let addresses = self.addresses(node);
-        same(node, host) || (self.addresses(host).iter()).any(|it| addresses.contains(it))
+        leads_to((host, self.addresses(host)), (node, self.addresses(node)))
     }
 
     /// Whether a host was a node, and leads to none now. An operator may have made it the primary.
@@ -258,6 +262,11 @@ impl Evidence {
             Leaves::SignedIn => true,
         }
     }
+}
+
+/// Whether senders reach a node through an MX host. Each is given by its name and its addresses.
+pub fn leads_to(host: (&str, &[IpAddr]), node: (&str, &[IpAddr])) -> bool {
+    same(host.0, node.0) || host.1.iter().any(|address| node.1.contains(address))
 }
 
 /// Whether the host of an MX record says that the domain takes no mail (RFC 7505).

@@ -33,7 +33,7 @@ pub fn protection(evidence: &Evidence) -> Result<Protection, String> {
     let mut unverified = None;
     for (host, node) in evidence.named_nodes() {
         match obstacle_at(evidence, host) {
-            None if evidence.unverified.iter().any(|it| it == host) => unverified = Some(host),
+            None if evidence.unverified.iter().any(|it| it == node) => unverified = Some(node),
             None => nodes.push(node.to_ascii_lowercase()),
             found => obstacle = obstacle.or(found),
         }

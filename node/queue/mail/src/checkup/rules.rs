@@ -1,5 +1,6 @@
 //! The rules of the check: each function reads the evidence, and adds its findings.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::zone::PREFERENCE_OF_PRIMARY;
@@ -28,6 +29,7 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
             check_in_service(evidence, &mut of_nodes);
             for mx in list {
                 check_mx_host(evidence, &mx.host, &mut found);
+                found.extend(foreign_address(evidence, &mx.host));
             }
         }
     }
@@ -162,8 +164,9 @@ fn check_mx_order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Findi
         }
         return found.push(no_node(domain));
     };
-    let named = ours.len();
-    let nodes = evidence.ours.len();
+    let named = evidence.nodes_behind_mx().len();
+    // While a node is being replaced, two have the same name.
+    let nodes = BTreeSet::from_iter(&evidence.ours).len();
     let finding = match first {
         Some(first) if evidence.leaves == Leaves::SignedIn && first.preference < our_best => {
             Finding::warning(
@@ -230,9 +233,7 @@ fn check_mx_order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Findi
 
 /// At least one of the nodes in the MX records must take mail.
 fn check_in_service(evidence: &Evidence, found: &mut Vec<Finding>) {
-    let mut named: Vec<&str> = evidence.named_nodes().iter().map(|it| it.1).collect();
-    named.sort_unstable();
-    named.dedup();
+    let named = Vec::from_iter(evidence.nodes_behind_mx());
     let is_out = |node: &&str| evidence.out_of_service.iter().any(|it| same(it, node));
     for node in named.iter().copied().filter(is_out) {
         found.push(Finding::warning(
@@ -308,6 +309,22 @@ fn check_mx_host(evidence: &Evidence, name: &str, found: &mut Vec<Finding>) {
             format!("add an A or AAAA record for {name}, or remove the MX record"),
         ));
     }
+}
+
+/// A name that leads to nodes may still have the address of an old backup MX, or of a node that has left.
+fn foreign_address(evidence: &Evidence, host: &str) -> Option<Finding> {
+    if !evidence.is_ours(host) || evidence.may_be_ours(host).is_some() {
+        return None;
+    }
+    let of_nodes = Vec::from_iter(evidence.ours.iter().flat_map(|it| evidence.addresses(it)));
+    let mut addresses = evidence.addresses(host).iter();
+    let address = addresses.find(|address| !of_nodes.contains(address))?;
+    Some(Finding::warning(
+        format!(
+            "the MX host {host} leads to our nodes, but also to {address}, which is none of them"
+        ),
+        format!("remove that address from the records of {host}, or senders deliver mail there"),
+    ))
 }
 
 /// Senders that follow an MTA-STS policy skip each host that the policy does not name. So the policy must name

@@ -411,3 +411,36 @@ fn protection_is_not_known_while_the_policy_or_the_certificate_cannot_be_read() 
     let unverified = vec!["mx1.ours.example".to_owned()];
     assert!(protection(&changed(|it| it.unverified = unverified)).is_err());
 }
+
+#[test]
+fn the_nodes_behind_the_mx_hosts_count_and_not_the_records() {
+    let with = |addresses: &[&str], records: &[(u16, &str)]| {
+        changed(|it| {
+            let backup = Host {
+                addresses: addresses.iter().map(|it| it.parse().unwrap()).collect(),
+                ..Host::default()
+            };
+            it.hosts.insert("backup.old.example".to_owned(), backup);
+            it.mail = mx(&[&[(10, "mail.a.example")], records].concat());
+            it.hosts_wanted = 3;
+        })
+    };
+    let says = |evidence: &Evidence, words: &str| {
+        let found = judge(evidence);
+        found.iter().any(|it| it.what.contains(words))
+    };
+    let backup = (20, "backup.old.example");
+
+    let mut both = with(&["192.0.2.2", "192.0.2.3"], &[backup]);
+    assert!(says(&both, "2 of our 2 nodes come after it"));
+    assert!(judge(&both).iter().all(|it| it.weight == Weight::Good));
+    assert_eq!(protection(&both).unwrap().nodes, both.ours);
+    both.unverified = vec!["mx2.ours.example".to_owned()];
+    assert_eq!(protection(&both).unwrap().nodes, ["mx1.ours.example"]);
+
+    let twice = with(&["192.0.2.2"], &[backup, (20, "mx1.ours.example")]);
+    assert!(says(&twice, "only 1 of our nodes"));
+
+    let mixed = with(&["192.0.2.2", "2001:db8::9"], &[backup]);
+    assert!(says(&mixed, "but also to 2001:db8::9"));
+}

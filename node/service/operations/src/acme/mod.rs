@@ -1,4 +1,5 @@
-//! One certificate for the names of all nodes and of the portal, ordered by ACME (RFC 8555) and renewed.
+//! One certificate for the names of all nodes, their further MX names and the portal's name, ordered by ACME (RFC 8555)
+//! and renewed.
 //!
 //! ```text
 //!   leader ── Try ─► ledger               only one of two leaders orders, and a crash counts as a failure
@@ -13,7 +14,7 @@
 //! Any node answers the authority for any name (http-01), if necessary after a short wait for the log entry with the
 //! answer. A node that joins or returns has the certificate at once.
 //!
-//! `plan.rs` decides when to order, and when the portal's name is left out. `portal.rs` finds that name.
+//! `plan.rs` decides when to order, and when a name is left out. `portal.rs` finds the portal's name.
 //!
 //! A renewed certificate keeps its private key, unless an operator has announced another one (`key.rs`).
 //!
@@ -111,10 +112,7 @@ async fn try_to_order(cluster: &Cluster, resolver: &Arc<Resolver>, plan: &Plan) 
     let change = match attempt(cluster, resolver, plan).await {
         Ok(None) => return,
         Ok(Some(why)) => {
-            tracing::warn!(
-                directory,
-                "the portal's name is left out of the certificate: {why}"
-            );
+            tracing::warn!(directory, "a name is left out of the certificate: {why}");
             let why = shorten_reason(why);
             AcmeChange::LeftOut { why }
         }
@@ -148,7 +146,7 @@ async fn attempt(
     let mut left_out = None;
     loop {
         tracing::info!(directory, names = names.join(" "), "ordering a certificate");
-        // A name of the portal whose check never ends leaves half of the time to the next order.
+        // An optional name whose check never ends leaves half of the time to the next order.
         let until = if names == plan.names {
             end
         } else {

@@ -1,7 +1,8 @@
 //! When the next order is due, and which names may be left out of it.
 //!
-//! The certificate must have the SMTP names of all nodes. A name of the portal is left out if it fails. If the
-//! certificate has that name already, links depend on it, so the orders fail until the certificate's last week.
+//! The certificate must have the SMTP names of all nodes. A name of the portal, or a further MX name, is left out if
+//! it fails. If the certificate has that name already, links or senders depend on it, so the orders fail until the
+//! certificate's last week.
 
 use std::time::Duration;
 
@@ -48,9 +49,18 @@ impl Plan {
         }))
     }
 
-    /// The names of the members and of the portal, sorted.
+    /// The names under which senders reach the nodes: those of the members, and the further ones. They are sorted.
+    pub fn mx_hosts(&self) -> Vec<String> {
+        let mut hosts = [&self.names[..], &self.acme.directory.mx_names].concat();
+        hosts.sort();
+        hosts.dedup();
+        hosts
+    }
+
+    /// The MX hosts and the names of the portal, sorted.
     pub(super) fn all_names(&self) -> Vec<String> {
-        let mut all = [self.names.as_slice(), self.acme.portal_names.as_slice()].concat();
+        let mut all = self.mx_hosts();
+        all.extend_from_slice(&self.acme.portal_names);
         all.sort();
         all.dedup();
         all
@@ -67,9 +77,9 @@ impl Plan {
             _ => Timestamp(0),
         };
         let mut names = self.all_names();
-        let with_new_portal = self.due_for(&names).max(retry_at);
+        let with_new_names = self.due_for(&names).max(retry_at);
         names.retain(|it| self.names.contains(it) || self.has(it));
-        self.due_for(&names).min(with_new_portal)
+        self.due_for(&names).min(with_new_names)
     }
 
     /// When a certificate with exactly these names is due. They are sorted.
@@ -305,6 +315,26 @@ mod tests {
             let found = plan.to_leave_out(&list(tried), &list(blamed), now.plus(DAY * day));
             assert_eq!(found, list(left_out), "{case:?}");
         }
+    }
+
+    #[test]
+    fn a_further_mx_name_is_ordered_and_cannot_make_the_certificate_expire() {
+        let now = now();
+        let with_old = |has| {
+            let mut plan = plan(has, now);
+            plan.acme.directory.mx_names = list("mx old");
+            plan
+        };
+        let (lacking, complete) = (with_old("mx portal"), with_old("mx old portal"));
+        let all = lacking.all_names();
+        assert_eq!(all, list("mx old portal"));
+        assert_eq!(lacking.due_at(), now.plus(ORDER_INTERVAL_MIN));
+        assert!(complete.due_at() > now.plus(DAY * 59));
+        let left_out =
+            |plan: &Plan, day| plan.to_leave_out(&all, &list("old"), now.plus(DAY * day));
+        assert_eq!(left_out(&lacking, 0), ["old"]);
+        assert_eq!(left_out(&complete, 60), list(""));
+        assert_eq!(left_out(&complete, 84), ["old"]);
     }
 
     #[test]

@@ -63,10 +63,31 @@ pub fn is_host_of(member: &Member, host: &str) -> bool {
     ascii(&member.smtp_name).eq_ignore_ascii_case(host)
 }
 
+/// The names for MX records that lead to `count` nodes. `listed` are the zone's hosts that lead to nodes. Those that
+/// are no node's own name stay, and the nodes that are `reached` through them need no record of their own.
+pub(crate) fn advised_mx_hosts(
+    domain: &Domain,
+    members: &[Member],
+    listed: &[String],
+    reached: &[String],
+    count: usize,
+) -> Vec<String> {
+    let mut hosts = choose_mx_hosts(domain, members, &[listed, reached].concat(), count);
+    hosts.retain(|host| {
+        let host = ascii(host).to_ascii_lowercase();
+        listed.contains(&host) || !reached.contains(&host)
+    });
+    let is_further = |host: &&String| !members.iter().any(|it| is_host_of(it, host));
+    hosts.extend(listed.iter().filter(is_further).cloned());
+    hosts.sort_unstable();
+    hosts.dedup();
+    hosts
+}
+
 /// Chooses `count` nodes for the MX records: first those that are `named` already, then others from as many regions as
 /// possible. Each domain has an order of the nodes of its own (rendezvous hashing), so a new node changes the choice
 /// for few domains.
-pub(crate) fn choose_mx_hosts(
+fn choose_mx_hosts(
     domain: &Domain,
     members: &[Member],
     named: &[String],
@@ -136,6 +157,22 @@ mod tests {
             assert_eq!(chosen(domain, &NODES, &["a2"], 3), ["a2", "b1", "c1"]);
             assert_eq!(chosen(domain, &NODES, &["a1", "a2"], 2), ["a1", "a2"]);
             assert_eq!(chosen(domain, &["a1", "a1"], &[], 2), ["a1"]);
+        }
+    }
+
+    #[test]
+    fn a_name_with_the_addresses_of_nodes_stands_in_for_their_records() {
+        let members = Vec::from_iter(["a1", "b1", "c1"].iter().map(member));
+        let list = |names: &str| Vec::from_iter(names.split_whitespace().map(str::to_owned));
+        for (listed, reached, advised) in [
+            ("old", "a1 b1 c1", "old"),
+            ("old", "a1 b1", "c1 old"),
+            ("old a1", "a1 b1 c1", "a1 old"),
+            ("a1", "", "a1 b1 c1"),
+        ] {
+            let domain = domain("a.example");
+            let hosts = advised_mx_hosts(&domain, &members, &list(listed), &list(reached), 3);
+            assert_eq!(hosts, list(advised), "{listed}: {reached}");
         }
     }
 

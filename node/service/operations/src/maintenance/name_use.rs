@@ -1,4 +1,4 @@
-//! The domains whose MX records have the name of a node that is about to stop or leave.
+//! The domains whose MX records lead to a node that is about to stop or leave.
 
 use std::time::Duration;
 
@@ -9,9 +9,10 @@ use holdfast_ledger::{KvError, Member, query};
 use holdfast_mail::readable::count;
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::Error;
+use crate::domains::check::node_locator::{NodeLocator, NodesBehind};
 
 /// The most concurrent DNS queries, and how long an operator waits for all of them.
 const LOOK_UPS_MAX: usize = 64;
@@ -47,7 +48,7 @@ pub enum Zones {
 }
 
 impl NameUse {
-    /// Counts the domains whose MX records name `node`.
+    /// Counts the domains whose MX records lead to `node`.
     pub fn find(
         cluster: &Cluster,
         node: NodeId,
@@ -118,24 +119,18 @@ async fn find(cluster: &Cluster, node: &Member, zones: Zones) -> Result<NameUse,
     if found.is_taken_over {
         return Ok(found);
     }
-    let former = query::former_names(&cluster.view())?;
-    let former = if has_dns { &former[..] } else { &[] };
-    let (its_names, other_names) = tokio::join!(
-        names_of(resolver, std::slice::from_ref(node), former),
-        names_of(resolver, &others, former)
-    );
-    let has_one = |hosts: &[String], names: &[String]| hosts.iter().any(|it| names.contains(it));
-    let until = Instant::now() + if has_dns { TIME_MAX } else { Duration::ZERO };
-    let look_up_mx = |domain: Domain| async move {
-        if Instant::now() >= until {
+    let other_names = Vec::from_iter(others.iter().map(name_of));
+    let locator = match has_dns {
+        true => Some(NodeLocator::new(cluster).await),
+        false => None,
+    };
+    let (locator, until) = (locator.as_ref(), Instant::now() + TIME_MAX);
+    let look_up = |domain: Domain| async move {
+        let Some(locator) = locator.filter(|_| Instant::now() < until) else {
             return (domain, None);
-        }
-        let hosts = match timeout_at(until, resolver.exchangers(domain.as_str())).await {
-            Ok(Ok(Exchangers::Mx(all))) => Some(all.into_iter().map(|mx| mx.host).collect()),
-            Ok(Ok(_)) => Some(Vec::new()),
-            Ok(Err(_)) | Err(_) => None,
         };
-        (domain, hosts)
+        let nodes = timeout_at(until, nodes_of(resolver, locator, &domain)).await;
+        (domain, nodes.ok().flatten())
     };
     let mut after = None;
     loop {
@@ -145,17 +140,19 @@ async fn find(cluster: &Cluster, node: &Member, zones: Zones) -> Result<NameUse,
             return Ok(found);
         };
         after = Some(last.clone());
-        let mut answers = stream::iter(page).map(look_up_mx).buffered(LOOK_UPS_MAX);
-        while let Some((domain, hosts)) = answers.next().await {
-            let recorded = || query::zone(&cluster.view(), &domain);
-            let hosts = match hosts {
-                None => recorded()?.and_then(|record| Some(record.zone?.nodes)),
-                hosts => hosts,
-            };
-            match hosts {
-                Some(hosts) if has_one(&hosts, &its_names) => {
+        let mut answers = stream::iter(page).map(look_up).buffered(LOOK_UPS_MAX);
+        while let Some((domain, looked_up)) = answers.next().await {
+            let is_complete = looked_up.as_ref().is_some_and(|it| it.is_complete);
+            let mut nodes = looked_up.map(|it| it.names);
+            if !is_complete
+                && let Some(zone) = query::zone(&cluster.view(), &domain)?.and_then(|it| it.zone)
+            {
+                nodes.get_or_insert_default().extend(zone.nodes);
+            }
+            match nodes {
+                Some(nodes) if nodes.contains(&found.smtp_name) => {
                     found.domains += 1;
-                    if !has_one(&hosts, &other_names) {
+                    if !nodes.iter().any(|it| other_names.contains(it)) {
                         found.alone += 1;
                         if found.first_alone.len() < NAMED_MAX {
                             found.first_alone.push(domain.to_string());
@@ -175,25 +172,19 @@ fn name_of(node: &Member) -> String {
     ascii(&node.smtp_name).to_ascii_lowercase()
 }
 
-/// The nodes' names, and the `former` names that lead to their addresses: zones keep those after a node is renamed.
-async fn names_of(resolver: &Resolver, nodes: &[Member], former: &[String]) -> Vec<String> {
-    let mut names: Vec<String> = nodes.iter().map(name_of).collect();
-    if former.is_empty() {
-        return names;
-    }
-    let addresses = |name: String| async move {
-        let found = timeout(RESOLVER_TIME_MAX, resolver.look_up(&name)).await;
-        found.map(|found| found.known).unwrap_or_default()
+/// The nodes behind all MX hosts of a domain. `None`: its MX records cannot be read.
+async fn nodes_of(
+    resolver: &Resolver,
+    locator: &NodeLocator<'_>,
+    domain: &Domain,
+) -> Option<NodesBehind> {
+    let records = match resolver.exchangers(domain.as_str()).await.ok()? {
+        Exchangers::Mx(records) => records,
+        Exchangers::Implicit | Exchangers::NoDomain => Vec::new(),
     };
-    let (theirs, of_former) = tokio::join!(
-        join_all(names.iter().cloned().map(addresses)),
-        join_all(former.iter().cloned().map(addresses))
-    );
-    let theirs = theirs.concat();
-    for (name, addresses) in former.iter().zip(of_former) {
-        if addresses.iter().any(|address| theirs.contains(address)) {
-            names.push(ascii(name));
-        }
-    }
-    names
+    let all = join_all(records.iter().map(|mx| locator.behind(&mx.host))).await;
+    Some(NodesBehind {
+        is_complete: all.iter().all(|it| it.is_complete),
+        names: all.into_iter().flat_map(|it| it.names).collect(),
+    })
 }

@@ -16,7 +16,7 @@ pub(super) fn acme(choices: &mut Choices<'_>) -> AcmeChange {
             contacts: (0..choices.below(2))
                 .map(|_| "mailto:a@b".to_owned())
                 .collect(),
-            authorities: String::new(),
+            ..AcmeDirectory::default()
         }),
         2 => AcmeChange::Stop,
         3 => AcmeChange::Try {

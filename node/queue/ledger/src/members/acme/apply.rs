@@ -95,11 +95,9 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
                 issued_at_ms: tx.now.0,
             };
             row::put(tx.kv, tables::ACME_ISSUED, &row);
-            if known
-                .portal_names
-                .iter()
-                .all(|it| issued.names.contains(it))
-            {
+            let mx_names = known.directory.iter().flat_map(|it| &it.mx_names);
+            let mut optional = known.portal_names.iter().chain(mx_names);
+            if optional.all(|it| issued.names.contains(it)) {
                 known.left_out = None;
             }
             known.tries = 0;

@@ -88,8 +88,8 @@ pub enum AcmeChange {
     NextKey(AcmeNextKey),
     /// The further names under which the nodes' files have the portal. Usually there is one.
     PortalNames(Vec<String>),
-    /// The attempt has ended, and only a name of the portal has failed. It does not count, so that the next order for
-    /// the nodes' names does not wait.
+    /// The attempt has ended, and only a name of the portal or a further MX name has failed. It does not count, so
+    /// that the next order for the nodes' names does not wait.
     LeftOut {
         why: String,
     },
@@ -140,9 +140,14 @@ impl AcmeChange {
     /// What the audit says of the change.
     pub(crate) fn sentence(&self) -> String {
         match self {
-            Self::Use(directory) => {
+            Self::Use(directory) if directory.mx_names.is_empty() => {
                 format!("certificates for SMTP are ordered at {}", directory.url)
             }
+            Self::Use(directory) => format!(
+                "certificates for SMTP are ordered at {}, also for {}",
+                directory.url,
+                directory.mx_names.join(", ")
+            ),
             Self::Stop => {
                 "orders of certificates for SMTP stopped; account and key deleted".to_owned()
             }
@@ -234,6 +239,7 @@ fn is_sound_directory(directory: &AcmeDirectory) -> bool {
         && directory.contacts.len() <= ACME_CONTACTS_MAX
         && directory.contacts.iter().all(is_contact)
         && directory.authorities.len() <= ACME_AUTHORITIES_BYTES_MAX
+        && are_sound_names(&directory.mx_names)
 }
 
 fn are_sound_names(names: &[String]) -> bool {

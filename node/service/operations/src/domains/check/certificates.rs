@@ -44,7 +44,7 @@ fn own_chain(cluster: &Cluster) -> Vec<Bytes> {
         .collect()
 }
 
-/// Adds to the evidence the MX hosts whose certificates fail MTA-STS or DANE, or could not be fetched.
+/// Adds to the evidence the MX hosts whose certificates fail MTA-STS or DANE, and the nodes that show none.
 pub(super) async fn check(cluster: &Cluster, resolver: &Resolver, evidence: &mut Evidence) {
     let mut found = Vec::new();
     let mut unverified = Vec::new();
@@ -73,7 +73,7 @@ pub(super) async fn check(cluster: &Cluster, resolver: &Resolver, evidence: &mut
             continue;
         }
         let Some(chain) = chain_of(cluster, node).await else {
-            unverified.push(host.to_owned());
+            unverified.push(node.to_owned());
             continue;
         };
         let admits =

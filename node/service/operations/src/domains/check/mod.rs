@@ -3,6 +3,7 @@
 mod all_nodes;
 pub(crate) mod certificates;
 mod new_primary;
+pub(crate) mod node_locator;
 pub(crate) mod relay_denial;
 pub mod zone;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use holdfast_context::Cluster;
 use holdfast_ledger::KvError;
 use holdfast_ledger::query::{self, DomainRecord};
@@ -14,8 +14,9 @@ use holdfast_net::dns::{Exchangers, ascii};
 use holdfast_transport::primary::health;
 use tokio::time::timeout;
 
+use super::node_locator::NodeLocator;
 use crate::acme::TlsaRecords;
-use crate::domains::mx_coverage::choose_mx_hosts;
+use crate::domains::mx_coverage::advised_mx_hosts;
 use crate::domains::setup::node_addresses::Published;
 use crate::watch::zones;
 
@@ -68,7 +69,12 @@ pub fn advice<'a>(
     Box::pin(async move {
         let domain = &record.name;
         let texts = timeout(LOOK_UP_TIME_MAX, cluster.resolver().texts(domain.as_str()));
-        let (now, texts) = tokio::join!(present_records(cluster, domain), texts);
+        let (now, texts, locator) = tokio::join!(
+            present_records(cluster, domain),
+            texts,
+            NodeLocator::new(cluster)
+        );
+        let behind = join_all(now.iter().flatten().map(|mx| locator.behind(&mx.host))).await;
         let texts = texts.ok().and_then(Result::ok);
         let view = cluster.view();
         let count = hosts_wanted(match hosts {
@@ -94,19 +100,22 @@ pub fn advice<'a>(
         let mut named = Vec::new();
         let mut in_the_way = Vec::new();
         let mut others = Vec::new();
-        for mx in now.iter().flatten().cloned() {
+        // The nodes that the zone lists through other names than their own.
+        let mut reached = Vec::new();
+        for (mx, nodes) in now.iter().flatten().cloned().zip(behind) {
             if is_among(&senders, &mx) {
                 named.push(mx);
             } else if is_null(&mx.host) || is_among(&former, &mx) && (by_mx || mx.host != primary) {
                 in_the_way.push(mx);
+            } else if !nodes.names.is_empty() && (by_mx || mx.host != primary) {
+                reached.extend(nodes.names);
+                named.push(mx);
             } else {
                 others.push(mx);
             }
         }
-        let ours = {
-            let hosts = Vec::from_iter(named.iter().map(|mx| mx.host.clone()));
-            choose_mx_hosts(domain, &members, &hosts, count)
-        };
+        let hosts = Vec::from_iter(named.iter().map(|mx| mx.host.clone()));
+        let ours = advised_mx_hosts(domain, &members, &hosts, &reached, count);
         let our_best = named.iter().map(|mx| mx.preference).min();
         let primary = (!by_mx).then_some(primary);
         let zone = Zone {

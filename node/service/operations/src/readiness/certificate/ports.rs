@@ -40,9 +40,22 @@ enum Miss {
 /// Where a request went, and its answer.
 type Visit = (String, Result<Response<Bytes>, Miss>);
 
-/// Whether each node can answer the challenge of the next order.
-pub(super) async fn challenges(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
-    join_all(nodes.iter().map(|it| challenge(cluster, it, nodes))).await
+/// Whether the challenge of the next order is answered for each node's name, and for each further MX name.
+pub(super) async fn challenges(
+    cluster: &Cluster,
+    nodes: &[Node],
+    acme: Option<&Acme>,
+) -> Vec<Finding> {
+    let Some(acme) = acme else {
+        return Vec::new();
+    };
+    let further = acme.directory.mx_names.iter();
+    let (mut findings, of_further) = tokio::join!(
+        join_all(nodes.iter().map(|it| challenge(cluster, it, nodes))),
+        join_all(further.map(|host| probe(cluster, host, nodes)))
+    );
+    findings.extend(of_further);
+    findings
 }
 
 async fn challenge(cluster: &Cluster, node: &Node, nodes: &[Node]) -> Finding {
@@ -62,15 +75,14 @@ async fn challenge(cluster: &Cluster, node: &Node, nodes: &[Node]) -> Finding {
                 "on {name}: systemctl enable holdfast-acme.socket && systemctl restart holdfast"
             ),
         ),
-        Ok(_) => {
-            let visits = visit_all(cluster, &format!("http://{host}{PROBE_PATH}")).await;
-            let ours: Vec<&str> = nodes
-                .iter()
-                .map(|it| it.member.smtp_name.as_str())
-                .collect();
-            judge_challenge(&of, &visits, &ours)
-        }
+        Ok(_) => probe(cluster, &host, nodes).await,
     }
+}
+
+async fn probe(cluster: &Cluster, host: &str, nodes: &[Node]) -> Finding {
+    let visits = visit_all(cluster, &format!("http://{host}{PROBE_PATH}")).await;
+    let ours = Vec::from_iter(nodes.iter().map(|it| it.member.smtp_name.as_str()));
+    judge_challenge(&format!("{host}:80"), &visits, &ours)
 }
 
 /// `ours` are the SMTP names of the nodes. Any node may answer for any name.
