@@ -1,7 +1,7 @@
 //! An operator is asked: "what happened to my mail?" Any node can answer, although one node accepted the mail,
 //! another delivered it, and a third refused a message. The test also has commands for many messages at once.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use holdfast_cluster_tests::harness::{PATIENCE, Sandbox, wait_for};
@@ -221,5 +221,76 @@ fn mail_that_is_rejected_for_its_announced_size_is_found_by_sender_and_by_recipi
             assert_eq!(story[0]["from"], BOB);
             assert!(story[0].to_string().contains("552 5.3.4"), "{story:?}");
         }
+    });
+}
+
+#[test]
+#[ignore = "needs ops/test"]
+fn a_trace_finds_the_queued_mail_of_a_node_that_has_left_and_follows_its_bounce() {
+    apart(|| {
+        let mut relay = Mailbox::new();
+        relay.come_up();
+        let options = ["--relay", &relay.address().to_string()];
+        let sandbox = Sandbox::start_with(3, DOMAIN, Mailbox::new().address(), &options);
+        sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "1h"]);
+        let with_id = "mine\r\nMessage-ID:\r\n <offer-7@sender.test>";
+        assert_eq!(send(sandbox.node("n3").smtp, BOB, JOE, with_id).code, 250);
+        let id = story_until(&sandbox, "n1", &["--to", JOE], "accepted")[0]["id"].clone();
+        let id = id.as_str().expect("an id");
+        sandbox.wait_until_healthy();
+        let left = sandbox.ask("n1", &["cluster", "leave", "n3", "--yes"]);
+        assert!(left.status.success(), "{left:?}");
+
+        for search in [
+            &[id][..],
+            &["--to", "Joe <joe@example.test>"],
+            &["--from", SENDERS],
+            &["--client", "127.0.0.1"],
+            &["Message-ID: <offer-7@sender.test>"],
+        ] {
+            let story = story_until(&sandbox, "n1", search, "queued");
+            assert!(story.iter().any(|one| one["id"] == id), "{story:?}");
+            let end = story.last().expect("an end");
+            assert_eq!(end["left"][0]["node"], "n3", "{search:?}");
+        }
+        for search in [
+            ["--to", "@example.te.st"],
+            ["--message-id", "offer-8@sender.test"],
+        ] {
+            let ran = sandbox.ask("n1", &[&["mail", "trace"], &search[..]].concat());
+            assert_eq!(ran.status.code(), Some(6), "{ran:?}");
+        }
+
+        sandbox.must("n1", &["mail", "bounce", id, "--queued", "--yes"]);
+        let story = story_until(&sandbox, "n2", &["--to", JOE], "delivered");
+        let delivered = story.iter().find(|one| one["kind"] == "delivered");
+        assert_eq!(delivered.expect("the bounce")["to"][0], BOB);
+        assert!(!kinds(&story).contains(&"queued"), "{story:?}");
+    });
+}
+
+#[test]
+#[ignore = "needs ops/test"]
+fn a_failed_tls_handshake_is_in_the_trace_with_its_reason() {
+    apart(|| {
+        let sandbox = Sandbox::start(1, DOMAIN, Mailbox::new().address());
+        let mut stream = TcpStream::connect(sandbox.node("n1").smtp).expect("a node listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        let mut replies = BufReader::new(stream.try_clone().expect("a socket")).lines();
+        for (reply, command) in [
+            ("220 ", "EHLO sender.test\r\n"),
+            ("250 ", "STARTTLS\r\n"),
+            ("220 ", "this is not TLS\r\n"),
+        ] {
+            let mut lines = replies.by_ref().map_while(Result::ok);
+            assert!(lines.any(|line| line.starts_with(reply)), "{command}");
+            stream
+                .write_all(command.as_bytes())
+                .expect("the node reads");
+        }
+        let story = story_until(&sandbox, "n1", &["--client", "127.0.0.1"], "tls_failed");
+        let failed = story.iter().find(|one| one["kind"] == "tls_failed");
+        let reason = failed.expect("a failure")["text"].to_string();
+        assert!(reason.contains("corrupt message"), "{reason}");
     });
 }

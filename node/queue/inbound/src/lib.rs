@@ -20,10 +20,12 @@
 //! | `pass_through/`, `deferred/` | what senders get while the primary is up |
 //! | `recipient_verification.rs`, `postmaster.rs` | callouts to the primary, and mail to `<postmaster>` |
 //! | `etrn.rs`, `primary_returned.rs` | two ways in which a client starts the delivery of queued mail |
+//! | `failed_handshakes.rs` | which failed TLS handshakes are recorded |
 
 pub mod admission;
 mod deferred;
 mod etrn;
+mod failed_handshakes;
 pub mod filters;
 pub mod metrics;
 mod pass_through;
@@ -35,6 +37,7 @@ pub mod submission;
 mod tests;
 mod transaction;
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,13 +65,14 @@ use holdfast_system::spawn;
 use holdfast_system::ticker::Ticker;
 use holdfast_transport::pickup::PickupRequests;
 use holdfast_transport::primary::better_host::BetterHosts;
-use holdfast_transport::smtp_io::server::{Stream, serve};
+use holdfast_transport::smtp_io::server::{HandshakeFailure, Stream, serve};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 pub use deferred::DeferredSenders;
+use failed_handshakes::FailedHandshakes;
 use filters::Filters;
 use metrics::Counters;
 use pass_through::limits::PassLimits;
@@ -170,6 +174,7 @@ struct Shared {
     better_hosts: Option<Arc<BetterHosts>>,
     deferred_senders: Arc<Mutex<DeferredSenders>>,
     pass_limits: PassLimits,
+    failed_handshakes: FailedHandshakes,
     resolver: Resolver,
     /// The clock that says how long a primary has been up. Tests set it ahead.
     clock: fn() -> Timestamp,
@@ -188,6 +193,7 @@ impl Shared {
                 .then(|| BetterHosts::new(cluster.clone(), resolver.clone())),
             deferred_senders: Arc::default(),
             pass_limits: PassLimits::default(),
+            failed_handshakes: FailedHandshakes::default(),
             pickup_requests: dependencies.pickup_requests,
             logins: dependencies.logins,
             cluster,
@@ -376,10 +382,7 @@ async fn session(
     let stream = if is_tls {
         match Stream::secured(stream, &options.tls).await {
             Ok(stream) => stream,
-            Err(error) => {
-                tracing::debug!(%client, "no session under TLS: {error}");
-                return;
-            }
+            Err(error) => return broke_off(shared, client, &error),
         }
     } else {
         stream.into()
@@ -388,8 +391,15 @@ async fn session(
     match serve(stream, session, tls, &mut transaction, stopped).await {
         Ok(_) => transaction.ended("the client left"),
         Err(error) => {
-            tracing::debug!(%client, "a session broke off: {error}");
+            broke_off(shared, client, &error);
             transaction.ended(&error.to_string());
         }
+    }
+}
+
+fn broke_off(shared: &Shared, client: IpAddr, error: &io::Error) {
+    tracing::debug!(%client, "a session broke off: {error}");
+    if let Some(failure) = HandshakeFailure::in_error(error) {
+        (shared.failed_handshakes).record(&shared.cluster, client, failure);
     }
 }

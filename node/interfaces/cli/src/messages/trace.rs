@@ -1,7 +1,8 @@
 //! `holdfast mail trace`: the history of messages.
 
 use clap::Args;
-use holdfast_admin_proto::{MailTraceReply, MailTraceRequest, Traced};
+use holdfast_admin_proto::{HistoryGap, MailTraceReply, MailTraceRequest, Traced};
+use holdfast_mail::{Timestamp, typed};
 use holdfast_reports::trace::{gaps, words};
 use serde_json::{Value, json};
 
@@ -18,7 +19,7 @@ pub(crate) struct TraceMail {
     #[command(flatten)]
     pub(crate) which: Selection,
     /// Only what happened after: 2h (ago), 05:00, "yesterday 14:30", 2026-12-18, … (UTC) [default: 1d without
-    /// an ID]
+    /// an ID or Message-ID]. Queued mail is shown however old it is
     #[arg(long, value_name = "TIME", value_parser = values::past)]
     pub(crate) since: Option<Past>,
     /// Only what happened before this time, in the same forms
@@ -30,10 +31,10 @@ pub(crate) struct TraceMail {
 #[derive(Args, Debug)]
 #[group(id = "traced", multiple = true)]
 pub(crate) struct Selection {
-    /// Only mail from senders whose address contains this
+    /// Only mail with this envelope sender: an address, a domain, or part of an address
     #[arg(long, value_name = "TEXT")]
     pub(crate) from: Option<String>,
-    /// Only mail to recipients whose address contains this
+    /// Only mail to this recipient, in the same forms
     #[arg(long, value_name = "TEXT")]
     pub(crate) to: Option<String>,
     /// Only clients with this address
@@ -52,18 +53,24 @@ const NARROW: &str = "narrow the search with --since and --until";
 
 pub(super) async fn run(
     client: &mut Client,
-    asked: TraceMail,
+    mut asked: TraceMail,
     output: Output,
 ) -> Result<(), Failure> {
-    super::check_ids("trace", &asked.ids)?;
+    if let ([pasted], None) = (&asked.ids[..], &asked.which.message_id)
+        && typed::message_id_line(pasted).is_some()
+    {
+        asked.which.message_id = asked.ids.pop();
+    }
+    let ids = Vec::from_iter(asked.ids.iter().map(|id| typed::bare(id).to_owned()));
+    super::check_ids("trace", &ids)?;
     let now_ms = super::now_for(client, [asked.since, asked.until]).await?;
     let since_ms = match asked.since {
         Some(since) => since.ago_ms(now_ms),
-        None if asked.ids.is_empty() => SINCE_DEFAULT_MS,
+        None if ids.is_empty() && asked.which.message_id.is_none() => SINCE_DEFAULT_MS,
         None => 0,
     };
     let request = MailTraceRequest {
-        ids: asked.ids,
+        ids,
         from: asked.which.from.unwrap_or_default(),
         to: asked.which.to.unwrap_or_default(),
         client: asked
@@ -75,7 +82,7 @@ pub(super) async fn run(
         until_ms: asked.until.map_or(0, |until| until.ago_ms(now_ms)),
     };
     let failed = "the history could not be read";
-    let mut pages = client::pages(failed, client.mail_trace_pages(request)).await?;
+    let mut pages = client::pages(failed, client.mail_trace_pages(request.clone())).await?;
     let mut is_empty = true;
     let mut end = MailTraceReply::default();
     while let Some(page) = pages.next(failed).await? {
@@ -93,14 +100,40 @@ pub(super) async fn run(
         }
     }
     if is_empty {
-        return Err(Failure::new(
-            "no such mail was found",
-            "no node that answered has a record of it",
-        )
-        .exit(Exit::NotFound)
-        .fix("look further back with --since; by default, nodes keep 30 days"));
+        return Err(nothing_found(&request, &end));
     }
     Ok(())
+}
+
+/// Says where the search has looked, and how to look elsewhere.
+fn nothing_found(request: &MailTraceRequest, end: &MailTraceReply) -> Failure {
+    let mut why = if gaps(end, NARROW).is_empty() {
+        "it is not in the queue, and no node has a record of it"
+    } else {
+        "it is not in the part of the queue and the history that could be searched"
+    }
+    .to_owned();
+    let mut fixes = Vec::new();
+    if request.since_ms != 0 {
+        let since = Timestamp(end.now_ms.saturating_sub(request.since_ms));
+        why = format!("{why} since {}", since.minute());
+        if end.expired.is_empty() {
+            fixes.push("look further back with --since");
+        }
+    }
+    if request.until_ms != 0 {
+        why.push_str(". Mail that came after --until was not searched");
+    }
+    if !request.from.is_empty() {
+        why.push_str(". --from is the envelope's sender, which often differs from the From line");
+        fixes.push("search the From lines: holdfast mail list --search TEXT");
+    }
+    let failure = Failure::new("no such mail was found", why).exit(Exit::NotFound);
+    if fixes.is_empty() {
+        failure
+    } else {
+        failure.fix(fixes.join(", or "))
+    }
 }
 
 fn line(event: &Traced) -> String {
@@ -140,6 +173,7 @@ fn as_json(event: &Traced) -> Value {
 }
 
 fn end_as_json(reply: &MailTraceReply) -> Value {
+    let gap = |gap: &HistoryGap| json!({"node": output::non_empty(&gap.node), "until": output::rfc3339(gap.until_ms)});
     json!({
         "now": output::rfc3339(reply.now_ms),
         "silent": reply.silent.iter().map(|silent| json!({
@@ -148,6 +182,10 @@ fn end_as_json(reply: &MailTraceReply) -> Value {
         })).collect::<Vec<_>>(),
         "cut": reply.cut,
         "lost": reply.lost,
+        "left": Vec::from_iter(reply.left.iter().map(gap)),
+        "expired": Vec::from_iter(reply.expired.iter().map(gap)),
+        "queue_cut": reply.is_queue_cut,
+        "abridged": reply.abridged,
     })
 }
 

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Query, State};
-use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{count, grouped};
+use holdfast_mail::{Domain, Timestamp, typed};
+use holdfast_operations::domains::by_primary::PrimarySelector;
 use holdfast_operations::domains::state::{Colour, Kind, PROTECTED};
 use holdfast_operations::watch::{StateFilter, Surveyed};
 
@@ -25,10 +26,12 @@ const NO_PLAN: &str = "(none)";
 #[derive(Clone, Default, serde::Deserialize)]
 #[serde(default)]
 pub(super) struct DomainFilter {
-    /// A part of the name.
+    /// A name, a part of one, or an address.
     q: String,
     state: String,
     plan: String,
+    /// `HOST[:PORT]`.
+    primary: String,
     page: String,
 }
 
@@ -84,6 +87,14 @@ pub(super) async fn list(
             Problem::Unable("this node has just started, and is reading the domains".to_owned())
         })?;
     let mut matching = asked.by_name_and_plan(&survey.domains);
+    if !asked.primary.trim().is_empty() {
+        // The survey has no primaries, so this filter reads the domains' records.
+        let primary = PrimarySelector::parse(&asked.primary);
+        let primary = primary.map_err(|error| Problem::BadQuery(error.why))?;
+        let selected = console.cluster.read_long(move |view| primary.read(view));
+        let selected = BTreeSet::from_iter(selected.await?);
+        matching.retain(|domain| selected.contains(&domain.name));
+    }
     let colours = asked.facets(&matching);
     if !asked.state.is_empty() {
         let unknown = || Problem::BadQuery(format!("{:?} is not a state", asked.state));
@@ -125,13 +136,33 @@ fn colour_name(colour: Colour) -> &'static str {
     }
 }
 
+/// The domain with this name, or else the nearest one above it.
+fn nearest<'a>(all: &'a [Surveyed], name: &str) -> Option<&'a str> {
+    let names = all.iter().map(|it| it.name.as_str());
+    names
+        .filter(|it| is_within(name, it))
+        .max_by_key(|it| it.len())
+}
+
+fn is_within(name: &str, domain: &str) -> bool {
+    (name.strip_suffix(domain)).is_some_and(|labels| labels.is_empty() || labels.ends_with('.'))
+}
+
 impl DomainFilter {
     fn by_name_and_plan<'a>(&self, all: &'a [Surveyed]) -> Vec<&'a Surveyed> {
         // People paste addresses, and names from a zone.
-        let part = self.q.rsplit('@').next().unwrap_or_default();
-        let part = part.trim().trim_end_matches('.').to_lowercase();
-        let has_name = |name: &str| {
-            name.contains(&part) || name.contains("xn--") && to_unicode(name).contains(&part)
+        let typed = typed::bare(self.q.trim());
+        let is_address = typed.contains('@');
+        let part = typed.rsplit('@').next().unwrap_or_default();
+        let part = part.trim_end_matches('.').to_lowercase();
+        let whole = Domain::parse(&part).ok().filter(|_| part.contains('.'));
+        let owner = whole.as_ref().and_then(|name| nearest(all, name.as_str()));
+        let has_name = |name: &str| match &whole {
+            Some(_) if is_address => Some(name) == owner,
+            Some(whole) if owner.is_some() => {
+                Some(name) == owner || is_within(name, whole.as_str())
+            }
+            _ => name.contains(&part) || name.contains("xn--") && to_unicode(name).contains(&part),
         };
         let has_plan =
             |plan: Option<&str>| self.plan.is_empty() || plan.unwrap_or(NO_PLAN) == self.plan;
@@ -177,7 +208,11 @@ impl DomainFilter {
 
     fn link(&self, state: &str, page: usize) -> String {
         let [q, state, plan] = [&*self.q, state, &*self.plan].map(encoded);
-        format!("/domains?q={q}&state={state}&plan={plan}&page={page}")
+        let primary = match self.primary.as_str() {
+            "" => String::new(),
+            primary => format!("&primary={}", encoded(primary)),
+        };
+        format!("/domains?q={q}&state={state}&plan={plan}{primary}&page={page}")
     }
 }
 
@@ -204,7 +239,6 @@ impl Row {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_mail::Domain;
     use holdfast_operations::domains::state::DomainState;
 
     use super::*;
@@ -234,6 +268,31 @@ mod tests {
                 ..DomainFilter::default()
             };
             assert_eq!(asked.by_name_and_plan(&all).len(), found, "{}", asked.q);
+        }
+    }
+
+    #[test]
+    fn a_whole_name_finds_its_domain_and_none_that_only_begins_like_it() {
+        let names = ["acme.test", "shop.acme.test", "acme.test.example"];
+        let all = names.map(|name| surveyed(name, None));
+        for (q, expected) in [
+            ("Joe <joe@acme.test>", &names[..1]),
+            ("<prof@pc.acme.test>", &names[..1]),
+            ("pc.shop.acme.test", &names[1..2]),
+            ("acme.test", &names[..2]),
+            ("acme.te", &names[..]),
+            ("joe@acme.te", &[]),
+        ] {
+            let asked = DomainFilter {
+                q: q.to_owned(),
+                ..DomainFilter::default()
+            };
+            let found = asked.by_name_and_plan(&all).into_iter();
+            assert_eq!(
+                Vec::from_iter(found.map(|it| it.name.as_str())),
+                expected,
+                "{q}"
+            );
         }
     }
 

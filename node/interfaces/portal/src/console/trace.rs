@@ -1,25 +1,27 @@
-//! Finds messages by their envelopes, and shows where each one is. A single message also has its events.
+//! Finds messages by their envelopes or by words, and shows where each one is. A single message also has its events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Redirect};
 use holdfast_context::Cluster;
 use holdfast_ledger::{BATCH_BYTES, Content, Disposal, KvError, KvRead, Metered, query};
-use holdfast_mail::address::has_part;
 use holdfast_mail::readable::bytes;
+use holdfast_mail::typed::{self, AddressPattern};
 use holdfast_mail::{MessageId, Timestamp};
-use holdfast_operations::mail_search::{self, MailFilter, Rights, Search, Walk, list_owner};
+use holdfast_operations::Error;
+use holdfast_operations::mail_search::{
+    self, MailDescription, MailFilter, Rights, Search, all_states, list_owner,
+};
 use holdfast_operations::whereabouts::{self, Reader, Reason, Recipient, Says, common_cause};
 use holdfast_reports::trace::{self, Case};
-use holdfast_reports::{MailTraceRequest, Traced, plain};
-use tokio::time::Instant;
+use holdfast_reports::{MailTraceReply, MailTraceRequest, Traced, plain};
 
 use super::Console;
 use super::actions::Button;
+use super::download::DownloadButton;
 use super::page::{Answer, Frame, Refusal, capital, encoded, render};
 use super::session::SignedIn;
 use crate::web::filters;
@@ -29,8 +31,6 @@ const ROWS_MAX: usize = 200;
 /// A search reads no more of the ledger for its rows.
 const READ_BYTES_MAX: usize = 8 * BATCH_BYTES;
 
-const QUEUE_SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
-
 /// How far back a search goes: the value in the form, its name, and hours. 0: as far as the history goes.
 const PERIODS: [(&str, &str, u64); 4] = [
     ("1d", "Last day", 24),
@@ -39,12 +39,13 @@ const PERIODS: [(&str, &str, u64); 4] = [
     ("all", "All that is kept", 0),
 ];
 
-#[derive(Default, serde::Deserialize)]
+#[derive(Clone, Default, serde::Deserialize)]
 #[serde(default)]
 pub(super) struct TraceQuery {
     id: String,
     from: String,
     to: String,
+    words: String,
     period: String,
 }
 
@@ -54,6 +55,7 @@ struct Page {
     frame: Frame,
     parameters: TraceQuery,
     is_asked: bool,
+    finds_subjects: bool,
     /// Why the search failed, or what may be missing.
     notes: Vec<String>,
     /// The events of one message, the oldest first.
@@ -63,6 +65,7 @@ struct Page {
     /// The page is about one message, and not the result of a search.
     is_one: bool,
     buttons: Vec<Button>,
+    download: Option<DownloadButton>,
 }
 
 struct Step {
@@ -80,6 +83,8 @@ pub(super) struct Row {
     pub(super) id: Option<MessageId>,
     pub(super) at: Timestamp,
     pub(super) from: String,
+    /// Empty: the reader may not see it, or the ledger does not have it.
+    pub(super) subject: String,
     to: Vec<String>,
     pub(super) colour: &'static str,
     pub(super) says: Says,
@@ -104,25 +109,27 @@ pub(super) async fn show(
     who: SignedIn,
     Query(parameters): Query<TraceQuery>,
 ) -> Answer {
-    let request = parameters.request();
+    let parameters = parameters.cleaned();
     let mut page = Page {
         frame: Frame::new(&who, "/trace"),
-        is_one: request.as_ref().is_some_and(|it| !it.ids.is_empty()),
+        is_one: false,
+        is_asked: !parameters.is_empty(),
+        finds_subjects: (who.session.account.role).is_some_and(Rights::shows_subjects_to),
         parameters,
-        is_asked: request.is_some(),
         notes: Vec::new(),
         steps: Vec::new(),
         rows: Vec::new(),
         buttons: Vec::new(),
+        download: None,
     };
-    let Some(request) = request else {
+    if !page.is_asked {
         return render(&page);
-    };
+    }
     let cluster = &console.cluster;
-    let traced = trace::trace(cluster.clone(), &request);
-    let (traced, reports) = tokio::join!(traced, cluster.reports_with_tries());
-    let reply = match traced {
-        Ok(reply) => reply,
+    let found = find(cluster, &mut page.parameters, page.finds_subjects);
+    let (found, reports) = tokio::join!(found, cluster.reports_with_tries());
+    let (mut cases, mut reply) = match found {
+        Ok(found) => found,
         Err(error) => {
             let refusal = Refusal::from(error);
             page.notes = refusal.lines;
@@ -130,16 +137,15 @@ pub(super) async fn show(
             return Ok((refusal.status, render(&page)?).into_response());
         }
     };
+    // A list has fewer rows than a trace has complete messages.
+    reply.abridged = 0;
     page.notes = trace::gaps(&reply, "choose a shorter time, or a full address");
-    let mut cases = trace::cases(&reply.story);
-    if let Some(id) = request.ids.first() {
-        let id = trace::message_id(id)?;
+    if let Some(id) = page.parameters.own_id() {
+        page.parameters.id = id.to_string();
+        page.is_one = true;
         cases.retain(|case| case.id == Some(id));
         // The ledger can have a message that no history has.
-        cases.resize_with(1, || Case {
-            id: Some(id),
-            ..Case::default()
-        });
+        cases.resize_with(1, || case_of(id));
         let left_out = reply.story.len().saturating_sub(ROWS_MAX);
         if left_out > 0 {
             page.notes
@@ -147,16 +153,20 @@ pub(super) async fn show(
         }
         page.steps = reply.story[left_out..].iter().map(step).collect();
         page.buttons = Button::for_mail(&who, &cluster.view(), id)?;
-    } else if !request.header_id.is_empty() {
-        if let [Case { id: Some(id), .. }] = cases[..] {
-            return Ok(Redirect::to(&format!("/trace?id={id}")).into_response());
-        }
-    } else if !add_open_mail(cluster, &request, &mut cases).await? {
-        let note = "The queues are too long to search here, so queued mail from before the chosen time may be missing.";
-        page.notes.push(note.to_owned());
+        page.download = DownloadButton::for_mail(&who, &cluster.view(), id)?;
+    } else if !page.parameters.id.is_empty()
+        && let [Case { id: Some(id), .. }] = cases[..]
+    {
+        return Ok(Redirect::to(&format!("/trace?id={id}")).into_response());
     }
-    let now = cluster.time();
+    let wanted = if page.is_one {
+        String::new()
+    } else {
+        page.parameters.to.clone()
+    };
+    let (now, finds_subjects) = (cluster.time(), page.finds_subjects);
     let read = cluster.read_long(move |view| {
+        let mut cases = with_open_mail_last(view, cases)?;
         let view = Metered::new(view);
         let mut rows = Vec::new();
         while rows.len() < ROWS_MAX
@@ -169,7 +179,14 @@ pub(super) async fn show(
                 message.add_attempts(&reports);
                 case.add_state(message);
             }
-            rows.extend(Row::all_of(&view, &case, &request.to, now)?);
+            let subject = match case.id {
+                Some(id) if finds_subjects => subject(&view, id)?,
+                _ => String::new(),
+            };
+            for row in Row::all_of(&view, &case, &wanted, now)? {
+                let subject = subject.clone();
+                rows.push(Row { subject, ..row });
+            }
         }
         Ok((rows, !cases.is_empty()))
     });
@@ -191,71 +208,158 @@ pub(super) async fn show(
     render(&page)
 }
 
-/// Searches the queues too. The history lacks mail that came before the period, or at a node that is down.
-/// Open mail moves to the end of `cases`. Returns `false` if the time was too short.
-async fn add_open_mail(
+/// The messages that match, and the trace that they are from.
+///
+/// A Message-ID looks like an address. If no message has the id, the text moves to the field in which it finds mail.
+async fn find(
     cluster: &Cluster,
-    request: &MailTraceRequest,
-    cases: &mut Vec<Case>,
-) -> Result<bool, KvError> {
-    let filter = MailFilter {
-        from: request.from.clone(),
-        to: request.to.clone(),
-        ..MailFilter::default()
-    };
-    let mut walk = Walk::new(Search::new(Rights::operator(), filter), None);
-    let mut open = BTreeSet::new();
-    let known = BTreeSet::from_iter(cases.iter().filter_map(|case| case.id));
-    let until = Instant::now() + QUEUE_SEARCH_TIME_MAX;
-    while open.len() <= ROWS_MAX
-        && Instant::now() < until
-        && let Some(page) = walk.next_in(cluster, ROWS_MAX).await?
-    {
-        for row in page.iter().filter(|row| row.queue_entry().is_some()) {
-            if open.insert(row.id) && !known.contains(&row.id) {
-                cases.push(Case {
-                    id: Some(row.id),
-                    at: row.received_at,
-                    ..Case::default()
-                });
+    query: &mut TraceQuery,
+    finds_subjects: bool,
+) -> Result<(Vec<Case>, MailTraceReply), Error> {
+    if query.id.is_empty() && !query.words.is_empty() {
+        return find_words(cluster, query, finds_subjects).await;
+    }
+    let reply = trace::trace(cluster.clone(), &query.request()).await?;
+    if reply.story.is_empty() {
+        for other in query.with_id_as_address() {
+            let reply = trace::trace(cluster.clone(), &other.request()).await?;
+            if !reply.story.is_empty() {
+                *query = other;
+                return Ok((trace::cases(&reply.story), reply));
             }
         }
     }
-    cases.sort_by_key(|case| (case.id.is_some_and(|id| open.contains(&id)), case.at));
-    Ok(Instant::now() < until)
+    Ok((trace::cases(&reply.story), reply))
+}
+
+/// The history has no header, so words find only queued and finished mail.
+async fn find_words(
+    cluster: &Cluster,
+    query: &TraceQuery,
+    with_subject: bool,
+) -> Result<(Vec<Case>, MailTraceReply), Error> {
+    let filter = MailFilter {
+        from: AddressPattern::new(&query.from),
+        to: AddressPattern::new(&query.to),
+        description: MailDescription::of_operator(&query.words, BTreeSet::new())?,
+        with_subject,
+        ..MailFilter::in_states(all_states())
+    };
+    let listed = trace::listed_mail(cluster, filter, "", &BTreeSet::new()).await?;
+    let reply = MailTraceReply {
+        is_queue_cut: listed.is_cut,
+        ..MailTraceReply::default()
+    };
+    Ok((listed.ids.into_iter().map(case_of).collect(), reply))
+}
+
+fn subject(view: &dyn KvRead, id: MessageId) -> Result<String, KvError> {
+    let search = Search::for_operator(MailFilter {
+        with_subject: true,
+        ..MailFilter::in_states(all_states())
+    });
+    let rows = search.message_rows(view, id)?;
+    Ok(rows
+        .first()
+        .map(|row| plain(&row.summary().subject))
+        .unwrap_or_default())
+}
+
+fn case_of(id: MessageId) -> Case {
+    Case {
+        id: Some(id),
+        at: id.at(),
+        ..Case::default()
+    }
+}
+
+fn with_open_mail_last(view: &dyn KvRead, cases: Vec<Case>) -> Result<Vec<Case>, KvError> {
+    let search = Search::open_for_operator();
+    let (mut others, mut open) = (Vec::new(), Vec::new());
+    for case in cases {
+        match case.id {
+            Some(id) if !search.message_rows(view, id)?.is_empty() => open.push(case),
+            _ => others.push(case),
+        }
+    }
+    others.append(&mut open);
+    Ok(others)
 }
 
 impl TraceQuery {
-    /// If the form has an id, its other fields are ignored. `None`: the form is empty.
-    fn request(&self) -> Option<MailTraceRequest> {
-        let [id, from, to] = [&self.id, &self.from, &self.to].map(|it| it.trim().to_owned());
-        // A sender can quote only the Message-ID.
-        if id.contains('@') {
-            return Some(MailTraceRequest {
-                header_id: id,
-                ..MailTraceRequest::default()
-            });
+    fn cleaned(mut self) -> Self {
+        for field in [&mut self.id, &mut self.from, &mut self.to, &mut self.words] {
+            *field = field.trim().to_owned();
         }
-        if !id.is_empty() {
-            let ids = vec![id];
-            return Some(MailTraceRequest {
-                ids,
+        if self.id.is_empty() && typed::message_id_line(&self.words).is_some() {
+            self.id = std::mem::take(&mut self.words);
+        }
+        self
+    }
+
+    fn is_empty(&self) -> bool {
+        [&self.id, &self.from, &self.to, &self.words]
+            .iter()
+            .all(|it| it.is_empty())
+    }
+
+    /// The id that a node has given to the message.
+    fn own_id(&self) -> Option<MessageId> {
+        typed::bare(&self.id)
+            .parse()
+            .ok()
+            .filter(|_| !self.has_message_id())
+    }
+
+    fn has_message_id(&self) -> bool {
+        self.id.contains('@') || typed::message_id_line(&self.id).is_some()
+    }
+
+    /// The searches that are meant if the first field has a recipient or a sender.
+    fn with_id_as_address(&self) -> Vec<Self> {
+        if !self.id.contains('@') || typed::message_id_line(&self.id).is_some() {
+            return Vec::new();
+        }
+        let empty = Self {
+            period: self.period.clone(),
+            ..Self::default()
+        };
+        let (to, from) = (self.id.clone(), self.id.clone());
+        vec![
+            Self {
+                to,
+                ..empty.clone()
+            },
+            Self { from, ..empty },
+        ]
+    }
+
+    /// With a node's id, the other fields are ignored. A Message-ID is searched in all that is kept.
+    fn request(&self) -> MailTraceRequest {
+        if !self.id.is_empty() && !self.has_message_id() {
+            return MailTraceRequest {
+                ids: vec![self.id.clone()],
                 ..MailTraceRequest::default()
-            });
+            };
         }
         let period = PERIODS.into_iter().find(|(word, ..)| *word == self.period);
         let (_, _, hours) = period.unwrap_or(PERIODS[0]);
-        (!from.is_empty() || !to.is_empty()).then(|| MailTraceRequest {
-            from,
-            to,
-            since_ms: hours * 3_600_000,
+        MailTraceRequest {
+            header_id: self.id.clone(),
+            from: self.from.clone(),
+            to: self.to.clone(),
+            since_ms: if self.id.is_empty() {
+                hours * 3_600_000
+            } else {
+                0
+            },
             ..MailTraceRequest::default()
-        })
+        }
     }
 }
 
 impl Row {
-    /// The rows of the recipients whose address has `wanted`. A notification about such mail has none of them, and
+    /// The rows of the recipients whose address matches `wanted`. A notification about such mail has none of them, and
     /// is shown with its own recipient.
     pub(super) fn all_of(
         view: &dyn KvRead,
@@ -263,7 +367,8 @@ impl Row {
         wanted: &str,
         now: Timestamp,
     ) -> Result<Vec<Self>, KvError> {
-        let is_wanted = |to: &Recipient| !wanted.is_empty() && has_part(&to.address, wanted);
+        let wanted = AddressPattern::new(wanted);
+        let is_wanted = |to: &Recipient| wanted.matches(&to.address);
         let shows_all = !case.recipients.values().any(is_wanted);
         let mut groups = BTreeMap::<_, Vec<&Recipient>>::new();
         for to in case
@@ -292,6 +397,7 @@ impl Row {
                 id: case.id,
                 at: case.at,
                 from: (case.sender.as_deref()).map_or_else(|| "(not recorded)".to_owned(), sender),
+                subject: String::new(),
                 to: group.iter().map(address).collect(),
                 colour: colour(group[0]),
                 says,
@@ -396,7 +502,7 @@ fn step(event: &Traced) -> Step {
         node: event.node.clone(),
         colour: match kind.as_str() {
             "accepted" | "delivered" | "passed" | "back" | "completed" => "green",
-            "deferred" | "away" | "kept" | "delayed" | "in_doubt" => "yellow",
+            "queued" | "deferred" | "away" | "kept" | "delayed" | "in_doubt" => "yellow",
             "refused" | "rejected" | "given_up" | "expired" | "bounced" | "dropped" => "red",
             _ => "grey",
         },

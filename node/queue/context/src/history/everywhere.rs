@@ -68,7 +68,8 @@ impl Cluster {
     async fn trace_here(&self, asked: TraceRequest) -> Result<TraceReply, String> {
         let history = self.history().cloned();
         let history = history.ok_or("it keeps no history; its log says why")?;
-        let searched = holdfast_system::blocking(move || history.search(&asked)).await;
+        let clock_lag = self.ledger_now().since(holdfast_cluster::now());
+        let searched = holdfast_system::blocking(move || history.search(&asked, clock_lag)).await;
         searched
             .and_then(|found| found)
             .map_err(|error| format!("its history cannot be read: {error}"))

@@ -131,7 +131,7 @@ mod tests {
         let kept = |domain| {
             let folder = readings_dir(dir.path(), domain);
             let mut events = 0;
-            files::read(&folder, 0, 0, |_| events += 1).unwrap();
+            files::read(&folder, 0, 0, |_| true, |_| events += 1).unwrap();
             (events, files::evicted_until_ms(&folder) > 0)
         };
         assert_eq!(kept("quiet.example"), (2, false));

@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use holdfast_cluster_proto::TraceEvent;
 use prost::Message;
@@ -28,6 +28,12 @@ const FRAME_BYTES_MAX: usize = 1 << 20;
 
 /// The name of the file with the time before which events were deleted for lack of space.
 const EVICTED_UNTIL_FILE: &str = "cut";
+
+/// The name of the file with the time before which events were deleted for their age.
+const EXPIRED_UNTIL_FILE: &str = "expired";
+
+/// A search reads the files of this time before its period too, because clocks differ.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
 const SUFFIX: &str = ".history";
 
@@ -160,9 +166,14 @@ impl Files {
             let ends = next.min(since.saturating_add(ms(self.file_age())));
             let is_expired = ends.saturating_add(ms(self.keep)) < now;
             if (is_expired || bytes > self.bytes_max) && Some(since) != current {
-                if !is_expired && ends > evicted_until_ms(&self.dir) {
+                let note = self.dir.join(if is_expired {
+                    EXPIRED_UNTIL_FILE
+                } else {
+                    EVICTED_UNTIL_FILE
+                });
+                if ends > noted_ms(&note) {
                     // If the disk is too full for this note, events are lost too, and those are counted.
-                    let _full = fs::write(self.dir.join(EVICTED_UNTIL_FILE), ends.to_string());
+                    let _full = fs::write(note, ends.to_string());
                 }
                 // The next call tries again.
                 let _kept = fs::remove_file(&path);
@@ -178,7 +189,19 @@ fn path(dir: &Path, since_ms: u64) -> PathBuf {
 
 /// Events before this time were deleted for lack of room. 0: none were.
 pub(super) fn evicted_until_ms(dir: &Path) -> u64 {
-    fs::read_to_string(dir.join(EVICTED_UNTIL_FILE)).map_or(0, |text| text.parse().unwrap_or(0))
+    noted_ms(&dir.join(EVICTED_UNTIL_FILE))
+}
+
+/// Events before this time may have been deleted, for their age or for lack of room.
+pub(super) fn kept_since_ms(dir: &Path, keep: Duration) -> u64 {
+    // The retention time may have been shorter.
+    let expired = noted_ms(&dir.join(EXPIRED_UNTIL_FILE));
+    let by_age = holdfast_cluster::now().minus(keep).0.max(expired);
+    by_age.max(evicted_until_ms(dir))
+}
+
+fn noted_ms(note: &Path) -> u64 {
+    fs::read_to_string(note).map_or(0, |text| text.parse().unwrap_or(0))
 }
 
 fn create_file(dir: &Path) -> io::Result<CurrentFile> {
@@ -220,21 +243,24 @@ fn list(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(files)
 }
 
-/// Reads the files that may have events of this time, the oldest first. Returns when the oldest file begins.
+/// Reads the files that may have events of this time, the oldest first. Only frames for which `may_match` is true are
+/// verified and decoded. Returns when the oldest file begins.
 pub(super) fn read(
     dir: &Path,
     since_ms: u64,
     until_ms: u64,
+    may_match: impl Fn(&[u8]) -> bool,
     mut found: impl FnMut(TraceEvent),
 ) -> io::Result<u64> {
     let files = list(dir)?;
-    for (at, (since, path)) in files.iter().enumerate() {
-        // A clock that runs back a little puts events into a file that begins later.
-        let slack = ms(FILE_AGE_MAX);
+    let since_ms = since_ms.saturating_sub(ms(CLOCK_SKEW_MAX));
+    for (at, (begins, path)) in files.iter().enumerate() {
         let ends = files.get(at + 1).map_or(u64::MAX, |(next, _)| *next);
-        if ends.saturating_add(slack) < since_ms
-            || until_ms != 0 && *since > until_ms.saturating_add(slack)
-        {
+        // If the clock was set back, a file has events from after the beginning of the next one.
+        let is_earlier = ends < since_ms && written_ms(path).is_some_and(|it| it < since_ms);
+        // A node that catches up records fates long after their time.
+        let is_later = until_ms != 0 && *begins > until_ms.saturating_add(ms(FILE_AGE_MAX));
+        if is_earlier || is_later {
             continue;
         }
         // The file was deleted meanwhile, because it is too old.
@@ -242,11 +268,16 @@ pub(super) fn read(
             continue;
         };
         let mut file = BufReader::with_capacity(256 << 10, file);
-        while let Some(trace_event) = read_frame(&mut file) {
+        while let Some(trace_event) = next_event(&mut file, &may_match) {
             found(trace_event);
         }
     }
     Ok(files.first().map_or(0, |(since, _)| *since))
+}
+
+fn written_ms(path: &Path) -> Option<u64> {
+    let written = fs::metadata(path).and_then(|file| file.modified()).ok()?;
+    written.duration_since(SystemTime::UNIX_EPOCH).ok().map(ms)
 }
 
 /// The events of one file. There are none if it was deleted meanwhile.
@@ -256,7 +287,7 @@ pub(super) fn trace_events(path: &Path) -> io::Result<impl Iterator<Item = Trace
         Err(error) if error.kind() == io::ErrorKind::NotFound => io::Cursor::default(),
         bytes => io::Cursor::new(bytes?),
     };
-    Ok(std::iter::from_fn(move || read_frame(&mut bytes)))
+    Ok(std::iter::from_fn(move || next_event(&mut bytes, |_| true)))
 }
 
 /// Durably replaces a file by one with what `change` leaves of each event. A torn last frame is dropped.
@@ -283,19 +314,23 @@ pub(super) fn rewrite(
     File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
-/// The next whole frame; `None` at the end, and where the file is torn.
-fn read_frame(file: &mut impl Read) -> Option<TraceEvent> {
-    let mut stored = [0; 8];
-    file.read_exact(&mut stored).ok()?;
-    let len = u32::from_le_bytes([stored[0], stored[1], stored[2], stored[3]]) as usize;
-    if len > FRAME_BYTES_MAX {
-        return None;
+/// The event of the next frame that may match. `None` at the end, and where the file is torn.
+fn next_event(file: &mut impl Read, may_match: impl Fn(&[u8]) -> bool) -> Option<TraceEvent> {
+    let mut frame = Vec::new();
+    loop {
+        let mut stored = [0; 8];
+        file.read_exact(&mut stored).ok()?;
+        let len = u32::from_le_bytes([stored[0], stored[1], stored[2], stored[3]]) as usize;
+        if len > FRAME_BYTES_MAX {
+            return None;
+        }
+        frame.resize(len, 0);
+        file.read_exact(&mut frame).ok()?;
+        if may_match(&frame) {
+            let is_whole = head(&frame) == stored;
+            return TraceEvent::decode(&frame[..]).ok().filter(|_| is_whole);
+        }
     }
-    let mut frame = vec![0; len];
-    file.read_exact(&mut frame).ok()?;
-    (head(&frame) == stored)
-        .then(|| TraceEvent::decode(&frame[..]).ok())
-        .flatten()
 }
 
 fn head(frame: &[u8]) -> [u8; 8] {
@@ -311,6 +346,17 @@ fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Writes a file with one event, as if that had happened at the event's time.
+#[cfg(test)]
+pub(super) fn write_old_file(dir: &Path, trace_event: &TraceEvent) {
+    let frame = trace_event.encode_to_vec();
+    let mut file = File::create_new(path(dir, trace_event.at_ms)).unwrap();
+    file.write_all(&[&head(&frame)[..], &frame].concat())
+        .unwrap();
+    let written = SystemTime::UNIX_EPOCH + Duration::from_millis(trace_event.at_ms);
+    file.set_modified(written).unwrap();
+}
+
 #[cfg(test)]
 mod tests {
     use holdfast_config::HISTORY_KEEP_DEFAULT;
@@ -320,7 +366,14 @@ mod tests {
 
     fn all(dir: &Path) -> Vec<String> {
         let mut found = Vec::new();
-        read(dir, 0, 0, |trace_event| found.push(trace_event.text)).unwrap();
+        read(
+            dir,
+            0,
+            0,
+            |_| true,
+            |trace_event| found.push(trace_event.text),
+        )
+        .unwrap();
         found
     }
 
@@ -355,6 +408,20 @@ mod tests {
         assert_eq!(all(dir.path()), ["a", "c"]);
         fs::write(&first, vec![0; 100]).unwrap();
         assert_eq!(all(dir.path()).last().map(String::as_str), Some("c"));
+    }
+
+    #[test]
+    fn what_was_deleted_for_lack_of_room_does_not_count_as_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let began_ms = holdfast_cluster::now().0;
+        let mut files = Files::new(dir.path(), HISTORY_KEEP_DEFAULT).with_bytes_max(1600);
+        files.add(&text("first")).unwrap();
+        assert!(kept_since_ms(dir.path(), HISTORY_KEEP_DEFAULT) < began_ms);
+        for _ in 0..40 {
+            files.add(&text(&"x".repeat(100))).unwrap();
+        }
+        assert_ne!(all(dir.path())[0], "first");
+        assert!(kept_since_ms(dir.path(), HISTORY_KEEP_DEFAULT) >= began_ms);
     }
 
     #[test]

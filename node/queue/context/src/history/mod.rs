@@ -9,6 +9,7 @@
 
 mod ends;
 mod erase;
+mod event_filter;
 mod everywhere;
 mod file_sets;
 mod files;
@@ -21,8 +22,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster_proto::{TraceEvent, TraceReply, TraceRequest};
-use holdfast_mail::MessageId;
-use holdfast_mail::address::{has_part, to_unicode};
+use holdfast_mail::address::to_unicode;
+use holdfast_mail::{MessageId, Timestamp};
 use holdfast_system::pace::Pace;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
@@ -31,6 +32,8 @@ use prost::Message;
 
 pub use ends::ends;
 pub use erase::{Owners, Whose};
+use event_filter::EventFilter;
+pub use event_filter::is_asked_for;
 pub use everywhere::{NodeHistory, answer_others};
 use file_sets::{FileSet, FileSets};
 
@@ -64,6 +67,7 @@ pub struct History(Arc<Inner>);
 
 struct Inner {
     dir: PathBuf,
+    keep: Duration,
     files: Arc<Mutex<FileSets>>,
     queue: SyncSender<(FileSet, TraceEvent)>,
     /// Bytes in the queue.
@@ -83,6 +87,7 @@ impl History {
         let files = Arc::new(Mutex::new(FileSets::new(dir, keep)));
         let inner = Inner {
             dir: dir.to_owned(),
+            keep,
             files: files.clone(),
             queue,
             waiting: waiting.clone(),
@@ -139,13 +144,18 @@ impl History {
     }
 
     /// Searches the files, which may take seconds. The oldest come first.
-    pub fn search(&self, asked: &TraceRequest) -> io::Result<TraceReply> {
+    ///
+    /// `clock_lag` is how far this node's clock, which names the files, is behind the ledger's, which is in the ids.
+    pub fn search(&self, asked: &TraceRequest, clock_lag: Duration) -> io::Result<TraceReply> {
         let inner = &self.0;
         let _search_lock = inner.searching.lock();
+        let filter = EventFilter::new(asked);
+        let begins_ms = Timestamp(filter.begins_ms()).minus(clock_lag).0;
         let latest_in = |dir: &Path| {
             let mut found = Latest::default();
-            let since_ms = files::read(dir, asked.since_ms, asked.until_ms, |trace_event| {
-                if is_asked_for(asked, &trace_event) {
+            let may_match = |frame: &[u8]| filter.may_match(frame);
+            let since_ms = files::read(dir, begins_ms, asked.until_ms, may_match, |trace_event| {
+                if filter.matches(&trace_event) {
                     found.add(trace_event);
                 }
             });
@@ -169,6 +179,7 @@ impl History {
             lost: inner.lost.get(),
             since_ms,
             cut_ms: files::evicted_until_ms(&of_domain),
+            kept_since_ms: files::kept_since_ms(&inner.dir, inner.keep),
         })
     }
 }
@@ -206,34 +217,6 @@ impl Latest {
     }
 }
 
-pub fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bool {
-    let is_about = |id: &[u8]| asked.messages.iter().any(|message| message[..] == *id);
-    let within = trace_event.at_ms >= asked.since_ms
-        && (asked.until_ms == 0 || trace_event.at_ms < asked.until_ms);
-    if !asked.readings_of.is_empty() {
-        return within && is_reading(trace_event) && trace_event.domain == asked.readings_of;
-    }
-    if !asked.rejected_for.is_empty() {
-        return within && is_rejection_with(trace_event, &asked.rejected_for, &asked.words);
-    }
-    if !asked.domains.is_empty() {
-        let is_about_primary = trace_event.message.is_empty() && !is_reading(trace_event);
-        return within && is_about_primary && asked.domains.contains(&trace_event.domain);
-    }
-    within
-        && (asked.messages.is_empty()
-            || is_about(&trace_event.message)
-            || is_about(&trace_event.other))
-        && (asked.from.is_empty()
-            || trace_event
-                .from
-                .as_deref()
-                .is_some_and(|from| has_part(from, &asked.from)))
-        && (asked.to.is_empty() || trace_event.to.iter().any(|to| has_part(to, &asked.to)))
-        && (asked.client.is_empty() || trace_event.client == asked.client)
-        && (asked.header_id.is_empty() || trace_event.header_id == asked.header_id)
-}
-
 /// The event's recipients in this domain.
 pub fn recipients_in<'a>(
     trace_event: &'a TraceEvent,
@@ -244,18 +227,6 @@ pub fn recipients_in<'a>(
         host.eq_ignore_ascii_case(domain) || to_unicode(&host.to_lowercase()) == to_unicode(domain)
     };
     trace_event.to.iter().filter(is_here)
-}
-
-/// Recipients in other domains match no word. The domain's own sent mail is left out: it can have blind copies.
-fn is_rejection_with(trace_event: &TraceEvent, domain: &str, words: &[String]) -> bool {
-    let recipients = recipients_in(trace_event, domain);
-    let has = |word: &String| {
-        (trace_event.from.iter().chain(recipients.clone())).any(|it| has_part(it, word))
-    };
-    trace_event.kind == REJECTED
-        && trace_event.sent_by != domain
-        && recipients.clone().next().is_some()
-        && words.iter().all(has)
 }
 
 /// The estimated memory of a queued event. The minimum makes the byte limit also enforce [`QUEUE_MAX`].
@@ -352,7 +323,7 @@ mod tests {
     fn wait_for(history: &History, asked: &TraceRequest, count: usize) -> TraceReply {
         let begin = Instant::now();
         loop {
-            let reply = history.search(asked).unwrap();
+            let reply = history.search(asked, Duration::ZERO).unwrap();
             if reply.found.len() >= count || begin.elapsed() > Duration::from_secs(10) {
                 return reply;
             }
@@ -403,7 +374,7 @@ mod tests {
         let all = TraceRequest::default();
         assert_eq!(wait_for(&history, &all, 21).found.len(), 21);
         let times = |asked: TraceRequest| -> Vec<u64> {
-            let reply = history.search(&asked).unwrap();
+            let reply = history.search(&asked, Duration::ZERO).unwrap();
             assert!(!reply.more);
             let found = reply.found.iter();
             found.map(|found| found.at_ms - begin).collect()
@@ -455,14 +426,50 @@ mod tests {
         let keep = Duration::from_secs(2);
         let begin = Instant::now();
         let history = History::open(dir.path(), keep).unwrap();
+        let noted_ms = holdfast_cluster::now().0;
         history.note(trace_event("connected"));
         let all = TraceRequest::default();
         assert_eq!(wait_for(&history, &all, 1).found.len(), 1);
-        while std::fs::read_dir(dir.path()).unwrap().count() > 0 {
+        let is_events =
+            |file: io::Result<std::fs::DirEntry>| file.unwrap().path().extension().is_some();
+        while std::fs::read_dir(dir.path()).unwrap().any(is_events) {
             assert!(begin.elapsed() < Duration::from_secs(30), "it stays");
             std::thread::sleep(Duration::from_millis(50));
         }
         assert!(begin.elapsed() >= keep);
+        let longer = History::open(dir.path(), HISTORY_KEEP_DEFAULT).unwrap();
+        let reply = longer.search(&all, Duration::ZERO).unwrap();
+        assert!(
+            reply.kept_since_ms > noted_ms,
+            "a longer retention does not bring it back"
+        );
+    }
+
+    #[test]
+    fn a_search_by_id_begins_at_the_time_of_the_id_also_with_a_slow_clock() {
+        const HOUR: Duration = Duration::from_secs(3600);
+        let dir = tempfile::tempdir().unwrap();
+        let now = holdfast_cluster::now();
+        let message = MessageId::new(now, 1);
+        let history = History::open(dir.path(), HISTORY_KEEP_DEFAULT).unwrap();
+        for hours_ago in [5, 3, 1] {
+            let event = TraceEvent {
+                at_ms: now.minus(hours_ago * HOUR).0,
+                text: hours_ago.to_string(),
+                ..about("deferred", message)
+            };
+            files::write_old_file(dir.path(), &event);
+        }
+        let asked = TraceRequest {
+            messages: vec![message.to_bytes().to_vec().into()],
+            ..TraceRequest::default()
+        };
+        let read = |clock_lag| {
+            let found = history.search(&asked, clock_lag).unwrap().found;
+            Vec::from_iter(found.into_iter().map(|event| event.text))
+        };
+        assert_eq!(read(Duration::ZERO), ["1"]);
+        assert_eq!(read(2 * HOUR), ["3", "1"]);
     }
 
     #[test]
@@ -471,6 +478,7 @@ mod tests {
         let (queue, _not_read) = sync_channel(1);
         let history = History(Arc::new(Inner {
             dir: dir.path().to_owned(),
+            keep: HISTORY_KEEP_DEFAULT,
             files: Arc::new(Mutex::new(FileSets::new(dir.path(), HISTORY_KEEP_DEFAULT))),
             queue,
             waiting: Arc::default(),
@@ -480,7 +488,13 @@ mod tests {
         for _ in 0..5 {
             history.note(trace_event("connected"));
         }
-        assert_eq!(history.search(&TraceRequest::default()).unwrap().lost, 4);
+        assert_eq!(
+            history
+                .search(&TraceRequest::default(), Duration::ZERO)
+                .unwrap()
+                .lost,
+            4
+        );
     }
 
     #[test]

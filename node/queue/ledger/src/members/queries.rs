@@ -124,6 +124,19 @@ pub fn removed_as(kv: &dyn KvRead, name: &str) -> Result<Option<NodeId>, KvError
     Ok(found)
 }
 
+/// The names of the nodes that were removed at this time or later, and when.
+pub fn removed_since(
+    kv: &dyn KvRead,
+    since: Timestamp,
+) -> Result<Vec<(String, Timestamp)>, KvError> {
+    let mut removed = row::list(kv, tables::REMOVED, &[], usize::MAX, |key, value| {
+        let row: proto::RemovedRow = row::decode(key, value)?;
+        Ok((row.name, Timestamp(row.at_ms)))
+    })?;
+    removed.retain(|(_, at)| *at >= since);
+    Ok(removed)
+}
+
 /// The MX names that nodes have had, and that no member has now, in lower case.
 pub fn former_names(kv: &dyn KvRead) -> Result<Vec<String>, KvError> {
     let members = members(kv)?;

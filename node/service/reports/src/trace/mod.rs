@@ -1,21 +1,30 @@
 //! `holdfast mail trace`: what each node saw of a message, what operators did with it, and how it ended.
+//!
+//! Each node has its own history, so an answer also says which part it could not look at (`text::gaps`). The ledger
+//! adds the queued mail that no history has shown (`listed.rs`).
 
 mod cases;
+mod listed;
+mod selection;
+#[cfg(test)]
+mod tests;
 mod text;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use futures::future::BoxFuture;
 use holdfast_cluster::now;
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_context::Cluster;
 use holdfast_context::history::{self, NodeHistory};
-use holdfast_ledger::query;
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_operations::Error;
 use holdfast_report_proto as report;
 
 pub use cases::{Case, cases};
+pub use listed::{ListedMail, listed_mail};
+use selection::TraceSelection;
 pub use text::{gaps, words};
 
 /// The most messages that a search follows up with a request for all their events. It takes the newest.
@@ -27,75 +36,28 @@ pub fn trace(
 ) -> BoxFuture<'_, Result<report::MailTraceReply, Error>> {
     Box::pin(async move {
         let at = now();
-        // The request has ages, but the nodes search by timestamps. In both, 0 means no bound.
-        let age_to_timestamp = |ms: u64| if ms == 0 { 0 } else { at.0.saturating_sub(ms) };
-        let mut ids = BTreeSet::new();
-        for id in &request.ids {
-            ids.insert(message_id(id)?);
-        }
-        let has_address = !request.from.is_empty() || !request.to.is_empty();
-        let names_messages = !ids.is_empty() || !request.header_id.is_empty();
-        if !names_messages && !has_address && request.client.is_empty() {
-            return Err(Error::wrong(
-                "name messages, or whose mail is meant: by sender, recipient, client or Message-ID",
-            ));
-        }
-        let asked = TraceRequest {
-            messages: wire_ids(&ids),
-            from: request.from.clone(),
-            to: request.to.clone(),
-            client: request.client.clone(),
-            header_id: request.header_id.trim_matches(['<', '>']).to_owned(),
-            since_ms: age_to_timestamp(request.since_ms),
-            until_ms: age_to_timestamp(request.until_ms),
-            ..TraceRequest::default()
-        };
+        let selection = TraceSelection::new(request, at)?;
         let mut timeline = Timeline::default();
-        timeline.search(&cluster, &asked).await;
-        // The search by address has found some events of these messages. All their events are needed, and those of
-        // notifications about them.
-        let found: BTreeSet<MessageId> = timeline.messages().difference(&ids).copied().collect();
-        let found: BTreeSet<MessageId> = found.into_iter().rev().take(MESSAGES_MAX).collect();
-        if !found.is_empty() {
-            let asked = TraceRequest {
-                messages: wire_ids(&found),
-                ..TraceRequest::default()
-            };
-            timeline.search(&cluster, &asked).await;
-        }
+        timeline.search(&cluster, &selection.asked).await;
+        let wanted = selection.clone();
+        let selected = cluster.read_long(move |view| timeline.only_selected(view, &wanted));
+        let mut timeline = selected.await?;
+        let mut found = &timeline.messages() - &selection.ids;
+        let queued = timeline.search_queue(&cluster, &selection, &found).await?;
+        // Mail from before the period gets only one event, which says that it is queued.
+        found.extend(queued.iter().filter(|id| id.at() >= selection.begins()));
+        let found = timeline.follow_up(&cluster, &selection, found).await;
         // For messages that the request names, add the outages of their primaries, which explain why they were queued.
-        for id in &ids {
-            let envelope = query::envelope(&cluster.view(), *id)?;
-            timeline.arrivals.extend(envelope.map(|it| {
-                TraceEvent {
-                    at_ms: it.received_at.0,
-                    to: it
-                        .recipients
-                        .iter()
-                        .map(|to| to.address.to_string())
-                        .collect(),
-                    ..TraceEvent::default()
-                }
-            }));
-        }
+        let names_messages = !selection.ids.is_empty() || !selection.asked.header_id.is_empty();
+        let read = cluster.read_long(move |view| {
+            timeline.add_ledger(view, &selection, &found, &queued)?;
+            Ok(timeline)
+        });
+        let mut timeline = read.await?;
         if names_messages && let Some(asked) = timeline.outages_request() {
             timeline.search(&cluster, &asked).await;
         }
-        // The nodes that recorded a fate may be down. The ledger has the fate as long as the finished mail is listed.
-        for message in ids.union(&found) {
-            for (domain, mail) in query::finished_message(&cluster.view(), *message)? {
-                let is_selected =
-                    |fate: &_| found.contains(message) || history::is_asked_for(&asked, fate);
-                let fates = history::ends(&domain, &mail).into_iter();
-                timeline.ledger_fates.extend(fates.filter(is_selected));
-            }
-        }
-        let shown: BTreeSet<MessageId> = ids.union(&found).copied().collect();
-        // One bounce can cover several messages. Leave out its events about a message (`other`) that is not shown.
-        let is_shown = |other: MessageId| shown.contains(&other);
-        (timeline.seen).retain(|(_, seen)| MessageId::from_bytes(&seen.other).is_none_or(is_shown));
-        let actions = actions(&cluster, &shown)?;
-        Ok(timeline.into_reply(actions, at))
+        Ok(timeline.into_reply(at))
     })
 }
 
@@ -116,20 +78,155 @@ const DOMAINS_MAX: usize = 20;
 
 #[derive(Default)]
 struct Timeline {
+    /// Each event with its node. An event from the ledger has an empty name.
     seen: Vec<(String, TraceEvent)>,
     ledger_fates: Vec<TraceEvent>,
+    actions: Vec<report::Traced>,
     /// Times and recipients from the ledger, because the node that accepted a message may be down. They are not shown.
     arrivals: Vec<TraceEvent>,
-    silent: Vec<report::Silent>,
     truncated_nodes: BTreeSet<String>,
     /// The events that each node failed to record. Every answer repeats the node's total, so totals are not added up.
-    lost: std::collections::BTreeMap<String, u64>,
+    lost: BTreeMap<String, u64>,
+    /// From when each node still has its events.
+    kept_since: BTreeMap<String, Timestamp>,
+    /// The reply's fields that say what is missing.
+    missing: report::MailTraceReply,
 }
 
 impl Timeline {
+    /// Drops what the nodes have found in excess, and notes which histories do not cover the period.
+    fn only_selected(
+        mut self,
+        view: &dyn KvRead,
+        selection: &TraceSelection,
+    ) -> Result<Self, KvError> {
+        for (node, event) in std::mem::take(&mut self.seen) {
+            if selection.fits(view, &event)? {
+                self.seen.push((node, event));
+            }
+        }
+        let gap = |(node, until): (String, Timestamp)| report::HistoryGap {
+            node,
+            until_ms: until.0,
+        };
+        let begins = selection.begins();
+        let kept_since = self.kept_since.clone().into_iter();
+        self.missing.expired = kept_since.filter(|(_, it)| *it > begins).map(gap).collect();
+        // A node that left before any history begins would add nothing to the note about that time.
+        let begins = begins.max(self.kept_since.values().min().copied().unwrap_or_default());
+        let mut left = query::removed_since(view, begins)?;
+        let restored = query::restored(view)?.filter(|it| it.at >= begins);
+        left.extend(restored.map(|it| (String::new(), it.at)));
+        self.missing.left = left.into_iter().map(gap).collect();
+        Ok(self)
+    }
+
+    /// The selected mail in the queue that is not among the `found` messages.
+    async fn search_queue(
+        &mut self,
+        cluster: &Cluster,
+        selection: &TraceSelection,
+        found: &BTreeSet<MessageId>,
+    ) -> Result<BTreeSet<MessageId>, KvError> {
+        let header_id = &selection.asked.header_id;
+        // Reading all headers is slow, and needless if the Message-ID was found and no node is missing.
+        let is_identified = !header_id.is_empty()
+            && self.seen.iter().any(|(_, it)| it.kind == "accepted")
+            && self.missing.silent.is_empty()
+            && self.missing.left.is_empty();
+        if is_identified || !selection.ids.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let queued = listed_mail(cluster, selection.filter.clone(), header_id, found).await?;
+        self.missing.is_queue_cut = queued.is_cut;
+        Ok(queued.ids)
+    }
+
+    /// Fetches all events of the newest `found` messages, and of the notifications about them. Returns the ids of both.
+    async fn follow_up(
+        &mut self,
+        cluster: &Cluster,
+        selection: &TraceSelection,
+        found: BTreeSet<MessageId>,
+    ) -> BTreeSet<MessageId> {
+        self.missing.abridged = found.len().saturating_sub(MESSAGES_MAX) as u64;
+        let mut found = BTreeSet::from_iter(found.into_iter().rev().take(MESSAGES_MAX));
+        self.search_ids(cluster, &found).await;
+        let is_shown = |id: MessageId| found.contains(&id) || selection.ids.contains(&id);
+        let is_about_shown =
+            |seen: &&TraceEvent| MessageId::from_bytes(&seen.other).is_some_and(is_shown);
+        let notified = self
+            .seen
+            .iter()
+            .map(|(_, seen)| seen)
+            .filter(is_about_shown);
+        let notifications = notified.filter_map(|seen| MessageId::from_bytes(&seen.message));
+        let notifications = BTreeSet::from_iter(notifications.filter(|id| !is_shown(*id)));
+        self.search_ids(cluster, &notifications).await;
+        // One bounce can cover several messages. Leave out its events about a message (`other`) that is not shown.
+        (self.seen).retain(|(_, seen)| MessageId::from_bytes(&seen.other).is_none_or(is_shown));
+        found.extend(notifications);
+        found
+    }
+
+    async fn search_ids(&mut self, cluster: &Cluster, ids: &BTreeSet<MessageId>) {
+        if !ids.is_empty() {
+            let asked = TraceRequest {
+                messages: wire_ids(ids),
+                ..TraceRequest::default()
+            };
+            self.search(cluster, &asked).await;
+        }
+    }
+
+    /// Adds what the ledger knows of the named, `found` and `queued` messages. The nodes that recorded it may be gone.
+    fn add_ledger(
+        &mut self,
+        view: &dyn KvRead,
+        selection: &TraceSelection,
+        found: &BTreeSet<MessageId>,
+        queued: &BTreeSet<MessageId>,
+    ) -> Result<(), KvError> {
+        let is_arrival = |it: &&TraceEvent| matches!(it.kind.as_str(), "accepted" | "notified");
+        let arrivals = self.seen.iter().map(|(_, seen)| seen).filter(is_arrival);
+        let arrived =
+            HashSet::<_>::from_iter(arrivals.filter_map(|it| MessageId::from_bytes(&it.message)));
+        let shown = &selection.ids | found;
+        for &id in shown.union(queued).filter(|id| !arrived.contains(id)) {
+            if let Some(event) = listed::queued_event(view, id)?
+                && (!selection.ids.contains(&id) || selection.fits(view, &event)?)
+            {
+                self.seen.push((String::new(), event));
+            }
+        }
+        for id in &selection.ids {
+            self.arrivals.extend(query::envelope(view, *id)?.map(|it| {
+                TraceEvent {
+                    at_ms: it.received_at.0,
+                    to: it
+                        .recipients
+                        .iter()
+                        .map(|to| to.address.to_string())
+                        .collect(),
+                    ..TraceEvent::default()
+                }
+            }));
+        }
+        for id in &shown {
+            for (domain, mail) in query::finished_message(view, *id)? {
+                let is_selected =
+                    |fate: &_| found.contains(id) || history::is_asked_for(&selection.asked, fate);
+                let fates = history::ends(&domain, &mail).into_iter();
+                self.ledger_fates.extend(fates.filter(is_selected));
+            }
+        }
+        self.actions = actions(view, &(&shown | queued))?;
+        Ok(())
+    }
+
     /// A node that has not answered is not waited for again.
     async fn search(&mut self, cluster: &Cluster, request: &TraceRequest) {
-        let silent = Vec::from_iter(self.silent.iter().map(|it| it.node.clone()));
+        let silent = Vec::from_iter(self.missing.silent.iter().map(|it| it.node.clone()));
         self.add(cluster.trace_everywhere(request, &silent).await);
     }
 
@@ -141,12 +238,18 @@ impl Timeline {
                         self.truncated_nodes.insert(node.clone());
                     }
                     self.lost.insert(node.clone(), reply.lost);
+                    // A node of 0.6.0 says only when its oldest file begins.
+                    let kept_since = match reply.kept_since_ms {
+                        0 => reply.since_ms,
+                        ms => ms,
+                    };
+                    self.kept_since.insert(node.clone(), Timestamp(kept_since));
                     let found = reply.found.into_iter();
                     self.seen.extend(found.map(|seen| (node.clone(), seen)));
                 }
                 Err(why) => {
-                    if !self.silent.iter().any(|silent| silent.node == node) {
-                        self.silent.push(report::Silent { node, why });
+                    if !self.missing.silent.iter().any(|silent| silent.node == node) {
+                        self.missing.silent.push(report::Silent { node, why });
                     }
                 }
             }
@@ -177,7 +280,7 @@ impl Timeline {
         .filter(|asked| !asked.domains.is_empty())
     }
 
-    fn into_reply(self, actions: Vec<report::Traced>, at: Timestamp) -> report::MailTraceReply {
+    fn into_reply(self, at: Timestamp) -> report::MailTraceReply {
         let seen = self.seen.into_iter();
         let (recorded, seen): (Vec<_>, Vec<_>) = seen.partition(|(_, it)| !it.fate.is_empty());
         let fates = recorded
@@ -189,7 +292,7 @@ impl Timeline {
         let fates = fates.map(|fate| traced(String::new(), fate));
         let seen = seen.into_iter().map(|(node, seen)| traced(node, seen));
         let mut timeline: Vec<report::Traced> =
-            actions.into_iter().chain(seen).chain(fates).collect();
+            self.actions.into_iter().chain(seen).chain(fates).collect();
         // The sort is stable: the events of one node stay in their order.
         timeline.sort_by_key(|event| event.at_ms);
         let mut unique: Vec<report::Traced> = Vec::with_capacity(timeline.len());
@@ -204,10 +307,10 @@ impl Timeline {
         }
         report::MailTraceReply {
             story: unique,
-            silent: self.silent,
             now_ms: at.0,
             cut: self.truncated_nodes.into_iter().collect(),
             lost: self.lost.values().sum(),
+            ..self.missing
         }
     }
 }
@@ -264,9 +367,12 @@ fn traced(node: String, seen: TraceEvent) -> report::Traced {
 }
 
 /// What operators and customers did with the messages, from the audit.
-fn actions(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<report::Traced>, Error> {
+fn actions(view: &dyn KvRead, ids: &BTreeSet<MessageId>) -> Result<Vec<report::Traced>, KvError> {
     let mut actions = Vec::new();
-    for entry in query::audit(&cluster.view())? {
+    if ids.is_empty() {
+        return Ok(actions);
+    }
+    for entry in query::audit(view)? {
         for message in entry.messages.iter().filter(|id| ids.contains(id)) {
             actions.push(report::Traced {
                 at_ms: entry.at.0,
@@ -279,111 +385,4 @@ fn actions(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<report::T
         }
     }
     Ok(actions)
-}
-
-#[cfg(test)]
-mod tests {
-    use holdfast_cluster_proto::TraceReply;
-    use holdfast_context::history::about;
-
-    use super::*;
-
-    fn seen(node: &str, found: Vec<TraceEvent>) -> NodeHistory {
-        NodeHistory {
-            node: node.to_owned(),
-            reply: Ok(TraceReply {
-                found,
-                lost: 2,
-                ..TraceReply::default()
-            }),
-        }
-    }
-
-    fn at(at_ms: u64, kind: &str) -> TraceEvent {
-        TraceEvent {
-            at_ms,
-            ..about(kind, MessageId(7))
-        }
-    }
-
-    #[test]
-    fn an_end_appears_once_although_several_nodes_have_it() {
-        let fate = |at_ms, kind: &str, fate: &str, to: &[&str]| TraceEvent {
-            fate: fate.to_owned(),
-            to: to.iter().map(|to| (*to).to_owned()).collect(),
-            ..at(at_ms, kind)
-        };
-        let bounced = fate(5, "expired", "bounced", &["a", "b"]);
-        let answer = fate(8, "delivered", "", &["a"]);
-        let mut timeline = Timeline::default();
-        timeline.add(vec![
-            seen("n1", vec![bounced.clone()]),
-            seen("n2", vec![bounced, answer]),
-        ]);
-        // a and b were redelivered. The node that delivered to b does not answer, and no node has noted the end of c.
-        timeline.ledger_fates = vec![
-            fate(9, "delivered", "delivered", &["a", "b"]),
-            fate(5, "expired", "bounced", &["c"]),
-        ];
-        let timeline = timeline.into_reply(Vec::new(), Timestamp(10)).story;
-        let words = |it: &report::Traced| format!("{}|{}|{}", it.node, it.kind, it.to.join(" "));
-        assert_eq!(
-            timeline.iter().map(words).collect::<Vec<_>>(),
-            [
-                "|expired|a b",
-                "|expired|c",
-                "n2|delivered|a",
-                "|delivered|b"
-            ]
-        );
-    }
-
-    #[test]
-    fn a_story_is_in_the_order_of_time_says_nothing_twice_and_names_who_is_silent() {
-        let silent = || NodeHistory {
-            node: "n3".to_owned(),
-            reply: Err("no answer in time".to_owned()),
-        };
-        let mut timeline = Timeline::default();
-        timeline.add(vec![
-            seen("n1", vec![at(1, "accepted"), at(9, "completed")]),
-            seen("n2", vec![at(4, "delivered")]),
-            silent(),
-        ]);
-        assert_eq!(timeline.messages(), BTreeSet::from([MessageId(7)]));
-        // The second search, by id, finds the same events.
-        timeline.add(vec![
-            seen("n1", vec![at(1, "accepted"), at(9, "completed")]),
-            seen("n2", vec![]),
-            silent(),
-        ]);
-        assert_eq!(timeline.outages_request(), None, "there is no recipient");
-        timeline.seen[0].1.to = vec!["a@example.org".to_owned()];
-        let outages = timeline.outages_request().unwrap();
-        assert_eq!(outages.domains, ["example.org"]);
-        assert_eq!((outages.since_ms, outages.until_ms), (1, 9));
-        timeline.seen[0].1.to.clear();
-        let by_hand = report::Traced {
-            at_ms: 3,
-            kind: "release".to_owned(),
-            ..report::Traced::default()
-        };
-        let reply = timeline.into_reply(vec![by_hand], Timestamp(10));
-        let words: Vec<(u64, &str, &str)> = reply
-            .story
-            .iter()
-            .map(|event| (event.at_ms, event.node.as_str(), event.kind.as_str()))
-            .collect();
-        assert_eq!(
-            words,
-            [
-                (1, "n1", "accepted"),
-                (3, "", "release"),
-                (4, "n2", "delivered"),
-                (9, "n1", "completed"),
-            ]
-        );
-        assert_eq!(reply.silent.len(), 1);
-        assert_eq!(reply.lost, 4, "once for each node");
-    }
 }

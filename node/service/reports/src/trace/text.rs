@@ -1,8 +1,12 @@
 //! The history of a message in words.
 
+use std::collections::BTreeMap;
+
+use holdfast_mail::Timestamp;
 use holdfast_mail::readable::count;
 use holdfast_report_proto::{MailTraceReply, Traced};
 
+use super::listed::QUEUED;
 use crate::plain;
 
 /// Says why a trace may be incomplete. `narrow` is the advice on how to ask for less.
@@ -13,6 +17,40 @@ pub fn gaps(reply: &MailTraceReply, narrow: &str) -> Vec<String> {
             "{} did not answer, so its part of the history is missing: {}",
             silent.node,
             plain(&silent.why)
+        ));
+    }
+    for left in &reply.left {
+        let at = Timestamp(left.until_ms).minute();
+        notes.push(match left.node.as_str() {
+            "" => format!(
+                "the cluster was restored at {at}, so the history of its former nodes is missing"
+            ),
+            node => {
+                format!("{node} left the cluster at {at}, so its part of the history is missing")
+            }
+        });
+    }
+    let mut expired = BTreeMap::<_, Vec<&str>>::new();
+    for gap in &reply.expired {
+        let until = Timestamp(gap.until_ms).minute();
+        expired.entry(until).or_default().push(&gap.node);
+    }
+    for (until, nodes) in expired {
+        notes.push(format!(
+            "the history before {until} is not kept on {}",
+            nodes.join(", ")
+        ));
+    }
+    if reply.is_queue_cut {
+        let advice = "give a full sender or recipient, or use `holdfast mail list`";
+        notes.push(format!(
+            "the queue was searched only in part, so more mail may match: {advice}"
+        ));
+    }
+    if reply.abridged > 0 {
+        notes.push(format!(
+            "only the matching events are shown of the oldest {}: {narrow}",
+            count(reply.abridged, "message")
         ));
     }
     if !reply.cut.is_empty() {
@@ -56,6 +94,8 @@ pub fn words(event: &Traced, size: &str) -> String {
         _ if !event.fate.is_empty() => format!("the message{to} was {}", event.text),
         "connected" => format!("connected: {}", event.client),
         "turned_away" => format!("connection rejected: {}{text}", event.client),
+        "tls_failed" => format!("TLS handshake failed{client}{text}"),
+        QUEUED => format!("still in the queue: received{from}{to}{client}, {size}"),
         "broken_off" => format!("not completed{from}{to}{client}{text}"),
         // The stored kinds are older than today's terms: `refused` is by our port, and `rejected` by the primary.
         "refused" => format!("rejected{from}{to}{client}{text}"),

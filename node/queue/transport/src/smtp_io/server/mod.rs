@@ -75,6 +75,18 @@ pub trait SessionHandler: Send {
     fn reset(&mut self);
 }
 
+/// Why a client's TLS handshake has failed.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct HandshakeFailure(io::Error);
+
+impl HandshakeFailure {
+    /// Finds the failure in an error of [`serve`] or [`Stream::secured`].
+    pub fn in_error(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
 pub enum Stream {
     Plain(TcpConnection),
     Tls(Box<TlsStream<TcpConnection>>),
@@ -91,7 +103,9 @@ impl Stream {
     pub async fn secured(stream: TcpConnection, tls: &SmtpServer) -> io::Result<Self> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long");
         let secured = timeout(TLS_TIME_MAX, Box::pin(tls.accept(stream))).await;
-        Ok(Self::Tls(Box::new(secured.map_err(late)??)))
+        let failed = |error: io::Error| io::Error::new(error.kind(), HandshakeFailure(error));
+        let secured = secured.map_err(late).flatten().map_err(failed)?;
+        Ok(Self::Tls(Box::new(secured)))
     }
 
     fn io(&mut self) -> &mut dyn Duplex {
