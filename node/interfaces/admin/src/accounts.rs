@@ -62,9 +62,8 @@ pub(super) async fn add_operator(
     request: wire::OperatorAddRequest,
 ) -> Result<wire::AccountSetReply, Error> {
     let name = parse(&request.name)?;
-    let role = Role::parse(&request.role).filter(|role| *role <= Role::Operator);
-    let role =
-        role.ok_or_else(|| Error::wrong("the roles at the console are viewer and operator"))?;
+    let role = Role::parse(&request.role)
+        .ok_or_else(|| Error::wrong("the roles are viewer, operator and admin"))?;
     let (password, generated) = hashed(&call.admin.authenticator, request.password).await?;
     let Enrolment { secret, uri, .. } = Enrolment::new(&name, "Holdfast console")?;
     call.propose(Command::AddOperator {

@@ -34,8 +34,8 @@ pub(crate) enum Account {
         #[arg(long = "domain", value_name = "DOMAIN", value_delimiter = ',')]
         domains: Vec<String>,
         /// Create an operator's account for the console, with a second factor. viewer: read only; operator: also drills
-        /// and actions
-        #[arg(long, value_name = "ROLE", value_parser = ["viewer", "operator"], conflicts_with = "domains")]
+        /// and actions; admin: also downloads of mail
+        #[arg(long, value_name = "ROLE", value_parser = ["viewer", "operator", "admin"], conflicts_with = "domains")]
         console: Option<String>,
         /// Read the password from this file instead
         #[arg(long, value_name = "FILE")]

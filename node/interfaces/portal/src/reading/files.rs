@@ -134,7 +134,7 @@ impl ReadableMessage {
     }
 }
 
-fn download(name: &str, media_type: &str, content: Body) -> Response {
+pub(crate) fn download(name: &str, media_type: &str, content: Body) -> Response {
     let headers = [
         (header::CONTENT_TYPE, media_type.to_owned()),
         (header::CONTENT_DISPOSITION, content_disposition(name)),

@@ -511,6 +511,14 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { with_inbox_commands
     body: None; repeat: Repeat::Safe;
     audit: "note".to_owned();
     apply: |_| Ok(Reply::Done);
+
+    /// Like Note, for an entry that the domain's customer sees too.
+    NoteAboutDomain = "note_about_domain" {
+        domain: Domain,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: "note".to_owned();
+    apply: |_| Ok(Reply::Done);
 }}}
 
 pub(super) use with_customer_commands;
