@@ -47,6 +47,7 @@
 //! | How does a cancellation end, and what stays? | `customers/cancellation/` |
 //! | What does an erasure remove, and what does it spare? | `customers/erasure/`, `context/src/history/erase.rs` |
 //! | What expires in the state, and when is it removed? | `apply/sweep.rs`, `cluster/src/upkeep/sweeping.rs` |
+//! | Is a sender or a client blocked, or allowed? | `mail/sender_list/queries.rs` |
 //! | May a domain's mail leave now? | `mail/leaving.rs` |
 
 mod apply;
@@ -120,6 +121,9 @@ pub use mail::queue::review::REVIEW_MAX;
 pub use mail::recipients::apply::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};
 pub use mail::recipients::lost_names::{LONG_LIST, is_collapse, is_wipe};
 pub use mail::round;
+pub use mail::sender_list::{
+    ListedSender, SENDER_ENTRIES_MAX, SENDERS_PER_COMMAND_MAX, SenderEntry,
+};
 pub use mail::verify_cache::apply::{CACHED_ANSWERS_MAX, SWEEP_ANSWERS_MAX};
 pub use mail::verify_cache::{CachedAnswer, RecipientStatus};
 pub use members::Member;

@@ -37,6 +37,7 @@ pub use crate::mail::probation::queries::*;
 pub use crate::mail::queue::positions::*;
 pub use crate::mail::queue::queries::*;
 pub use crate::mail::recipients::queries::*;
+pub use crate::mail::sender_list::queries::*;
 pub use crate::mail::verify_cache::queries::*;
 pub use crate::members::access::queries::*;
 pub use crate::members::acme::queries::*;

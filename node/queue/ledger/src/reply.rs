@@ -200,6 +200,8 @@ refusals! {
     TooManySchedules: "the list of drill schedules is full" unchanged "remove one first";
     TooManyRecipients: "the domain's recipient list is full (100,000 names)" unchanged
         => "use `domain set --recipients any` or `--recipients verify` instead";
+    SenderListFull: "the sender list is full (50,000 entries for one domain, and as many for all)"
+        unchanged "remove some entries first";
     RotationUnderWay: "the certificate authority is being rotated already" unchanged
         => "`cluster rotate-ca` follows it, and --finish ends it";
     NoRotation: "no rotation of the certificate authority is under way" unchanged;

@@ -28,7 +28,7 @@ const SCRIPT: &str = concat!(
 );
 
 /// The URL path of each section of the console, its name, and the SVG path of its icon.
-pub(super) const SECTIONS: [(&str, &str, &str); 7] = [
+pub(super) const SECTIONS: [(&str, &str, &str); 8] = [
     (
         "/",
         "Overview",
@@ -44,6 +44,11 @@ pub(super) const SECTIONS: [(&str, &str, &str); 7] = [
         "/trace",
         "Trace",
         "M4 10.5a6.5 6.5 0 1 0 13 0 6.5 6.5 0 1 0-13 0M15.5 15.5 20 20",
+    ),
+    (
+        "/senders",
+        "Senders",
+        "M3 12a9 9 0 1 0 18 0 9 9 0 1 0-18 0M5.6 5.6l12.8 12.8",
     ),
     (
         "/accounts",

@@ -1,6 +1,7 @@
 //! Filters judge mail that arrives: DNS blocklists by the client's address, and rspamd by the content.
 //!
 //! They are asked only about mail for domains that want it (`--filter`), never about mail that customers submit.
+//! Nor are they asked about a client or an authenticated sender that the sender list allows.
 //!
 //! | | the primary is up | the primary is down |
 //! |---|---|---|

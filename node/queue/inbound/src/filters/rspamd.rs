@@ -272,6 +272,7 @@ mod tests {
             reverse_path: &ReversePath::Mailbox(address.clone()),
             recipients: &[Recipient::new(address)],
             header: b"",
+            sender_proof: holdfast_mail::Proof::Unknown,
         };
         let rspamd = Rspamd::new("rspamd.test:11333", &holdfast_config::Filters::default());
         let request = rspamd.request(&HostName::Missing, &message, Vec::new());

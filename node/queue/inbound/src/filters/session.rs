@@ -9,12 +9,12 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
 use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query::Reach;
-use holdfast_ledger::{Filter, Policy, WhileUp, query};
+use holdfast_ledger::{Filter, ListedSender, Policy, SenderEntry, WhileUp, query};
 use holdfast_mail::content::spam_status::{self, SpamStatus};
 use holdfast_mail::ip::blocklist::Blocklist;
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::{
-    Address, Authentication, Domain, MessageId, Recipient, ReversePath, Timestamp,
+    Address, Authentication, Domain, MessageId, Proof, Recipient, ReversePath, Timestamp,
 };
 use holdfast_smtp::reply::Reply;
 use holdfast_transport::primary::health;
@@ -32,6 +32,8 @@ pub struct Message<'a> {
     pub reverse_path: &'a ReversePath,
     pub recipients: &'a [Recipient],
     pub header: &'a [u8],
+    /// What SPF and DKIM say about the envelope's sender.
+    pub(crate) sender_proof: Proof,
 }
 
 /// What becomes of suspected spam for a domain, the mildest first. A message for several domains gets the mildest.
@@ -62,6 +64,16 @@ impl Treatment {
     }
 }
 
+/// What becomes of one message for one of its domains.
+struct DomainTreatment {
+    domain: Domain,
+    treatment: Treatment,
+    /// The entry of the sender list that spares the message the filters.
+    allowed_by: Option<SenderEntry>,
+    /// The list allows the sender, who is not authenticated. So RCPT has not applied the blocklists.
+    has_unproven_claim: bool,
+}
+
 /// The filters, and what they know of the client.
 pub(crate) struct SessionFilters<'a> {
     shared: &'a Shared,
@@ -89,12 +101,19 @@ impl<'a> SessionFilters<'a> {
         domain: &Domain,
     ) -> Option<Reply> {
         let treatment = self.treatment(domain);
-        if treatment == Treatment::Unfiltered {
+        // Only the content shows whether an allowed sender is authenticated, so its client is judged then.
+        if treatment == Treatment::Unfiltered || self.allowing_entry(from, domain).is_some() {
             return None;
         }
-        let list = self.listed_on().await.first().copied()?;
-        let why = format!("the blocklist {} has {}", list.provider(), self.client);
+        let why = self.listing().await?;
         self.rejection(treatment, domain, from, to, &why)
+    }
+
+    /// Whether an entry allows this sender for a recipient's domain, provided that the sender is authenticated.
+    pub(crate) fn allows_sender(&self, from: &ReversePath, recipients: &[Recipient]) -> bool {
+        (self.domains(recipients).iter())
+            .filter_map(|domain| self.allowing_entry(from, domain))
+            .any(|entry| needs_proof(&entry))
     }
 
     /// Where the content of the next message is copied to, if a domain of its recipients wants filters.
@@ -115,6 +134,17 @@ impl<'a> SessionFilters<'a> {
         copy: ContentCopy,
         authentication: Option<Authentication>,
     ) -> Result<Option<Authentication>, Reply> {
+        let treatments = self.treatments(message);
+        if (treatments.iter()).all(|it| it.treatment == Treatment::Unfiltered) {
+            self.note_allowed(message.id, &treatments);
+            return Ok(authentication);
+        }
+        if treatments.iter().any(|it| it.has_unproven_claim)
+            && let Some(why) = self.listing().await
+            && let Some(rejection) = self.reject_message(message, &treatments, &why, true)
+        {
+            return Err(rejection);
+        }
         let listed_on = self.listed_on().await.iter();
         let mut tests: Vec<String> = listed_on.map(|list| list.name().to_owned()).collect();
         let is_truncated = copy.is_truncated();
@@ -141,15 +171,18 @@ impl<'a> SessionFilters<'a> {
             Suspicion::Spam if is_truncated => Suspicion::Marked,
             other => other,
         };
-        // Blocklists were applied at RCPT, so only rspamd's result can reject here.
-        if let Some(rejection) = self.reject_message(message, suspicion) {
+        // Blocklists were applied before, so only rspamd's result can reject here.
+        let (why, is_certain) = ("the message looks like spam", suspicion >= Suspicion::Spam);
+        if suspicion != Suspicion::None
+            && let Some(rejection) = self.reject_message(message, &treatments, why, is_certain)
+        {
             return Err(rejection);
         }
         if !is_spam && spam_status::breaks_signature(message.header) {
             return Ok(authentication);
         }
         let unchecked = Authentication {
-            proof: holdfast_mail::Proof::Authenticated,
+            proof: Proof::Authenticated,
             results: String::new(),
             spam_status: None,
             relies_on_spf: false,
@@ -160,21 +193,68 @@ impl<'a> SessionFilters<'a> {
         }))
     }
 
-    fn reject_message(&self, message: &Message<'_>, suspicion: Suspicion) -> Option<Reply> {
-        if suspicion == Suspicion::None {
-            return None;
-        }
+    fn treatments(&self, message: &Message<'_>) -> Vec<DomainTreatment> {
+        let is_proven = message.sender_proof == Proof::Authenticated;
+        let of_domain = |domain| {
+            let entry = self.allowing_entry(message.reverse_path, &domain);
+            let has_unproven_claim = !is_proven && entry.as_ref().is_some_and(needs_proof);
+            let allowed_by = entry.filter(|_| !has_unproven_claim);
+            DomainTreatment {
+                treatment: match allowed_by {
+                    Some(_) => Treatment::Unfiltered,
+                    None => self.treatment(&domain),
+                },
+                domain,
+                allowed_by,
+                has_unproven_claim,
+            }
+        };
         let domains = self.domains(message.recipients);
-        let treatments = domains
-            .iter()
-            .map(|domain| (self.treatment(domain), domain));
-        let (treatment, domain) = treatments.min()?;
-        if treatment == Treatment::Rejected && suspicion < Suspicion::Spam {
-            return None;
+        domains.into_iter().map(of_domain).collect()
+    }
+
+    /// The entry that allows the client or the sender. If the state cannot be read, RCPT has reported that.
+    fn allowing_entry(&self, from: &ReversePath, domain: &Domain) -> Option<SenderEntry> {
+        let cluster = &self.shared.cluster;
+        let (view, now) = (cluster.view(), cluster.ledger_now());
+        let record = query::accepting_domain(&view, domain).ok()??;
+        let entry = query::deciding_sender_entry(&view, &record.name, self.client, from, now);
+        entry.ok()?.filter(|entry| entry.is_allowed)
+    }
+
+    fn note_allowed(&self, id: MessageId, treatments: &[DomainTreatment]) {
+        if let Some(entry) = treatments.iter().find_map(|it| it.allowed_by.as_ref()) {
+            let (sender, scope) = (&entry.sender, entry.scope());
+            self.shared.cluster.note(TraceEvent {
+                text: format!("not filtered: the sender list allows {sender} for {scope}"),
+                ..history::about("checked", id)
+            });
         }
-        let why = "the message looks like spam";
-        let to = &message.recipients.first()?.address;
-        self.rejection(treatment, domain, message.reverse_path, to, why)
+    }
+
+    /// `is_certain`: the suspicion is strong enough for a 5xx.
+    fn reject_message(
+        &self,
+        message: &Message<'_>,
+        treatments: &[DomainTreatment],
+        why: &str,
+        is_certain: bool,
+    ) -> Option<Reply> {
+        let mildest = treatments.iter().min_by_key(|it| it.treatment)?;
+        if mildest.treatment == Treatment::Rejected {
+            if !is_certain {
+                return None;
+            }
+            // A failed look-up must not bounce the mail of an allowed sender.
+            if message.sender_proof == Proof::DnsFailed
+                && treatments.iter().any(|it| it.has_unproven_claim)
+            {
+                let text = format!("{why}, and the sender cannot be checked now; please try again");
+                return Some(Reply::new(451, 7, 1, text));
+            }
+        }
+        let (from, to) = (message.reverse_path, &message.recipients.first()?.address);
+        self.rejection(mildest.treatment, &mildest.domain, from, to, why)
     }
 
     fn rejection(
@@ -237,6 +317,13 @@ impl<'a> SessionFilters<'a> {
         domains.map(stored).collect()
     }
 
+    /// The first blocklist that has the client, in the words of a reply.
+    async fn listing(&mut self) -> Option<String> {
+        let list = self.listed_on().await.first().copied()?;
+        let (provider, client) = (list.provider(), self.client);
+        Some(format!("the blocklist {provider} has {client}"))
+    }
+
     /// The blocklists that have the client. They are asked once in a session.
     async fn listed_on(&mut self) -> &[&'a Blocklist] {
         if self.listed_on.is_none() {
@@ -288,6 +375,11 @@ impl<'a> SessionFilters<'a> {
         let checks = &self.shared.counters.filter_checks;
         checks.get_or_create(&label).inc();
     }
+}
+
+/// Any client can name an allowed sender, but none can choose its own address.
+fn needs_proof(entry: &SenderEntry) -> bool {
+    !matches!(entry.sender, ListedSender::Network(_))
 }
 
 #[cfg(test)]

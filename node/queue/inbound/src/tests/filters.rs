@@ -25,7 +25,7 @@ async fn blocklists() -> SocketAddr {
 }
 
 /// An rspamd that finds the action in the message. Returns its address, and the last question.
-async fn rspamd() -> (String, Arc<Mutex<String>>) {
+pub(super) async fn rspamd() -> (String, Arc<Mutex<String>>) {
     let listener = any_port();
     let address = listener.address().unwrap().to_string();
     let last = Arc::new(Mutex::new(String::new()));

@@ -8,6 +8,7 @@ mod pass_through;
 mod recipients;
 mod repeats;
 mod sender_check;
+mod sender_list;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

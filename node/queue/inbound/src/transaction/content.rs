@@ -11,7 +11,7 @@ use holdfast_mail::auth::authentication_results;
 use holdfast_mail::content::header_fields::{self, DECODED_BYTES_MAX};
 use holdfast_mail::content::trace::{Arrival, received};
 use holdfast_mail::content::{opening, spam_status};
-use holdfast_mail::{Domain, mutant};
+use holdfast_mail::{Domain, Proof, mutant};
 use holdfast_message::Summarizer;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
@@ -44,6 +44,10 @@ pub(super) struct Content {
     pub(super) our_names: Vec<Domain>,
     /// What the recipients' domains want done with forged mail.
     pub(super) sender_check: SenderCheck,
+    /// The sender list allows the sender, so it is checked even if the domains want no check.
+    pub(super) claims_allowed_sender: bool,
+    /// What SPF and DKIM say about the envelope's sender, once it is checked.
+    pub(super) sender_proof: Proof,
     pub(super) body_hashes: BodyHashes,
     /// For a customer's message that gets a signature. It reads the content as it is stored.
     pub(super) signer: Result<Option<Signer>, NotSigned>,
@@ -81,6 +85,14 @@ impl Transaction<'_> {
             only_recipient,
         });
         self.message = Some(id);
+        let copy = match self.account {
+            Some(_) => None,
+            None => self.filters.begin_content(&self.recipients),
+        };
+        let claims_allowed_sender = copy.is_some()
+            && self.mail.as_ref().is_some_and(|mail| {
+                (self.filters).allows_sender(&mail.reverse_path, &self.recipients)
+            });
         let mut content = Content {
             our_names: submission::node_names(&draft, &self.options.name),
             draft,
@@ -92,12 +104,11 @@ impl Transaction<'_> {
             has_header: false,
             header_end: None,
             sender_check: self.wanted_sender_check(),
+            claims_allowed_sender,
+            sender_proof: Proof::Unknown,
             body_hashes: BodyHashes::default(),
             signer: Ok(None),
-            copy: match self.account {
-                Some(_) => None,
-                None => self.filters.begin_content(&self.recipients),
-            },
+            copy,
             is_eight_bit: !line.is_ascii(),
             rejected: None,
             failed: None,
@@ -217,6 +228,12 @@ impl Content {
         Some(Reply::new(552, 3, 4, text))
     }
 
+    /// Whether SPF, DKIM and DMARC are checked at the end of the content.
+    pub(super) fn is_sender_checked(&self) -> bool {
+        (self.sender_check != SenderCheck::Off || self.claims_allowed_sender)
+            && !self.is_from_too_long()
+    }
+
     fn is_header_too_long(&self) -> bool {
         self.has_header && self.header_end.is_none() && !mutant("long-header-is-accepted")
     }
@@ -244,8 +261,7 @@ impl Content {
         self.header_end = is_empty.then_some(2).or(end.map(|end| from + end));
         self.has_header = self.header_end.is_some() || self.header.len() == HEADER_BYTES_MAX;
         if let Some(end) = self.header_end
-            && self.sender_check != SenderCheck::Off
-            && self.header_rejection().is_none()
+            && self.is_sender_checked()
         {
             self.body_hashes = BodyHashes::for_signatures_in(&self.header[..end]);
             self.body_hashes.read(&bytes[end - before..]);

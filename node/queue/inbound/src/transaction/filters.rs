@@ -37,6 +37,7 @@ impl Transaction<'_> {
             reverse_path: &mail.reverse_path,
             recipients: &self.recipients,
             header: &content.header,
+            sender_proof: content.sender_proof,
         };
         let checked = Box::pin(self.filters.check(&message, copy, authentication)).await;
         checked.map_err(|rejection| self.reject("filter", rejection))

@@ -5,6 +5,7 @@
 //! | `mod.rs` | MAIL; the others are handed on |
 //! | `arrival.rs` | EHLO: is the session counted? |
 //! | `recipient.rs` | RCPT: who gets mail here |
+//! | `blocked.rs` | RCPT: has an operator blocked the client or the sender? |
 //! | `admission.rs` | RCPT: does the sender go to a better host, and does the recipient exist? |
 //! | `content.rs` | DATA and BDAT: the content is stored while it arrives |
 //! | `sender.rs` | the end of the content: is the sender forged? |
@@ -22,6 +23,7 @@ mod acceptance;
 mod account;
 mod admission;
 mod arrival;
+mod blocked;
 mod client_name;
 mod content;
 mod filters;

@@ -73,6 +73,9 @@ impl Transaction<'_> {
         session: &Session,
     ) -> Reply {
         let address = &recipient.address;
+        if !is_own_postmaster && let Some(rejection) = self.blocked(&record.name) {
+            return rejection;
+        }
         // The ledger would defer the whole message of a domain that is being erased, also for other customers.
         let is_erasing = query::is_erasing(&self.shared.cluster.view(), &record.name);
         if self.is_suspended(&record.name) || is_erasing.unwrap_or(false) {

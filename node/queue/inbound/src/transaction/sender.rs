@@ -51,7 +51,7 @@ impl Transaction<'_> {
         else {
             return Ok(None);
         };
-        if content.sender_check == SenderCheck::Off {
+        if !content.is_sender_checked() {
             return Ok(self.account.is_some().then(Authentication::by_login));
         }
         let end = content.header_end.unwrap_or(content.header.len());
@@ -65,6 +65,10 @@ impl Transaction<'_> {
             is_repaired: session.is_content_repaired(),
         };
         let checked = Box::pin(sender_check::check(&self.shared.resolver, arrived)).await;
+        let is_only_for_list = content.sender_check == SenderCheck::Off;
+        if let Ok(checked) = &checked {
+            content.sender_proof = checked.by_spf_or_dkim;
+        }
         let checked = checked.map_err(|busy| {
             let text = format!("{busy} to check a header of this length; please try again");
             self.reject("limit", Reply::new(451, 3, 2, text))
@@ -81,6 +85,9 @@ impl Transaction<'_> {
             text: checked.authentication.results.clone(),
             ..history::about("checked", id)
         });
+        if is_only_for_list {
+            return Ok(None);
+        }
         // Read the setting again: a 5xx needs a current state, and that is checked now, not at DATA.
         let is_wanted = |_: &Rejection| self.wanted_sender_check() == SenderCheck::Refuse;
         let is_forged = checked.authentication.proof == Proof::Forged;

@@ -7,7 +7,7 @@ use crate::customers::{inbox, plan, usage};
 use crate::mail::accept::tombstone;
 use crate::mail::notification::{pending_dsn, receivers};
 use crate::mail::recipients::import;
-use crate::mail::{finished, lease, verify_cache};
+use crate::mail::{finished, lease, sender_list, verify_cache};
 use crate::{KvError, Reply, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, Tx, migration, query, row, tables};
 
 pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
@@ -18,6 +18,7 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
     let more = sweep_tombstones(tx)? || more;
     sweep_invitations(tx)?;
     verify_cache::apply::sweep(tx)?;
+    sender_list::apply::sweep(tx)?;
     let more = usage::apply::sweep(tx.kv, tx.now)? || more;
     let more = import::sweep(tx.kv, tx.now)? || more;
     let more = finished::apply::sweep(tx)? || more;

@@ -453,6 +453,27 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     audit of domain: pickup_acl.sentence();
     apply: |tx| flush::set_pickup_acl(tx.kv, domain, pickup_acl);
 
+    /// Block or allow senders, for one domain or for all. An entry for the same sender and domain is replaced.
+    ListSenders = "list_senders" {
+        domain: Option<Domain>,
+        /// Each is the text of a `ListedSender`.
+        senders: Vec<String>,
+        is_allowed: bool,
+        /// Zero: the entries do not expire.
+        until_ms: u64,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: sender_list::sentence(if *is_allowed { "allowed" } else { "blocked" }, senders, *until_ms);
+    apply: |tx| sender_list::apply::add(tx, domain.as_ref(), senders, *is_allowed, *until_ms);
+
+    UnlistSenders = "unlist_senders" {
+        domain: Option<Domain>,
+        senders: Vec<String>,
+    }
+    body: None; repeat: Repeat::Safe;
+    audit of domain: sender_list::sentence("removed", senders, 0);
+    apply: |tx| sender_list::apply::remove(tx.kv, domain.as_ref(), senders);
+
     EndReceiveSession = "end_receive_session" {
         domain: Domain,
         session: [u8; 16],

@@ -42,7 +42,8 @@ use crate::mail::probation::health;
 use crate::mail::queue::{dispose, review};
 use crate::mail::recipients::{import, lost_names};
 use crate::mail::{
-    accept, domain, finished, grace, lease, outage, outcome, pause, recipients, verify_cache,
+    accept, domain, finished, grace, lease, outage, outcome, pause, recipients, sender_list,
+    verify_cache,
 };
 use crate::members::acme::AcmeChange;
 use crate::members::alarm::{self, Alarm};

@@ -18,4 +18,5 @@ pub(crate) mod probation;
 pub(crate) mod queue;
 pub(crate) mod recipients;
 pub mod round;
+pub(crate) mod sender_list;
 pub(crate) mod verify_cache;

@@ -144,6 +144,11 @@ pub(crate) fn notice(owner: Option<&Domain>, target: u32, number: Seq) -> Vec<u8
     [&notices(owner, target)[..], &number.0.to_be_bytes()].concat()
 }
 
+/// Without a sender: the key of the scope's own row, which is also the prefix of its entries.
+pub(crate) fn sender_entry(owner: Option<&Domain>, sender: &str) -> Vec<u8> {
+    [&of_owner(SENDER_LIST, owner)[..], sender.as_bytes()].concat()
+}
+
 fn of_owner(table: &[u8], owner: Option<&Domain>) -> Vec<u8> {
     let name = owner.map_or("", Domain::as_str);
     [table, name.as_bytes(), &[DOMAIN_END]].concat()

@@ -42,6 +42,9 @@
 //! | 29   | usage since      |                      | `UsageSinceRow`     | for ever |
 //! | 2a   | pickup ACLs      | domain 00            | `PickupAclRow`      | RemoveDomain |
 //! | 2b   | routes           | domain 00            | `RouteRow`          | RemoveDomain |
+//! | 90   | sender list      | owner 00 sender      | `SenderEntryRow`    | UnlistSenders, Sweep once expired, or RemoveDomain |
+//! |      |                  | owner 00             | `SenderScopeRow`    | the owner's last entry goes |
+//! |      |                  |                      | `SweptRow`          | the end of a round |
 //! | 30   | messages         | message id           | `MessageRow`        | nothing refers to it any more |
 //! | 31   | queued           | domain 00 seq        | `QueueRow`          | its last recipient there is settled |
 //! | 32   | refused          | domain 00 seq        | `QueueRow`          | it is tried again, bounced or discarded |
@@ -127,7 +130,7 @@
 //! Numbers are big-endian, so that rows sort by them. A domain ends with a zero byte, which no domain contains. So
 //! `example.org` is never a prefix of `example.org.uk`, and the rows of one domain are one range, in the order of
 //! acceptance. Message ids begin with their time, so the oldest tombstones come first. The owner of a target is a
-//! domain, or empty for the operator.
+//! domain, or empty for the operator. That of an entry of the sender list is a domain, or empty for all domains.
 //!
 //! The table bytes are part of the stored format. None may ever get another meaning.
 
@@ -253,6 +256,7 @@ pub(crate) const ACME_ISSUED: &[u8] = &[0x5b];
 pub(crate) const LEVEL: &[u8] = &[0x50];
 pub(crate) const REWRITING: &[u8] = &[0x68];
 pub(crate) const DRAINED: &[u8] = &[0x51];
+pub(crate) const SENDER_LIST: &[u8] = &[0x90];
 
 /// The tables with a domain's settings, and with what is known about its primary. The number of listed names is
 /// counted again after a merge.
@@ -269,6 +273,7 @@ pub(crate) const SETTINGS: &[&[u8]] = &[
     POLICIES,
     ROUTES,
     PICKUP_ACL,
+    SENDER_LIST,
     HEALTH,
     ROUNDS,
     REACH,

@@ -98,6 +98,17 @@ pub(crate) fn domain_and_name(key: &[u8]) -> Result<(Domain, &str), KvError> {
     Ok((domain_of(domain)?, name))
 }
 
+/// The owner and the sender of a row of the sender list. A scope's own row has no sender.
+pub(crate) fn owner_and_name(key: &[u8]) -> Result<(Option<Domain>, &str), KvError> {
+    match key {
+        [_, DOMAIN_END, name @ ..] => {
+            let name = std::str::from_utf8(name).map_err(|_| unreadable(key))?;
+            Ok((None, name))
+        }
+        _ => domain_and_name(key).map(|(domain, name)| (Some(domain), name)),
+    }
+}
+
 /// The key that a row had before its domain was retired.
 pub(crate) fn set_aside_key_of(key: &[u8]) -> Result<&[u8], KvError> {
     let end = key.iter().position(|byte| *byte == DOMAIN_END);

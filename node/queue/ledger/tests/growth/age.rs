@@ -122,6 +122,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "POLICIES",
             "ROUTES",
             "PICKUP_ACL",
+            "SENDER_LIST",
             "LISTED",
             "LOST",
             // A damaged message waits for a person, and its row is deleted with it.

@@ -48,9 +48,26 @@ impl Network {
         Some(Self(IpNet::new(address, prefix).ok()?.trunc()))
     }
 
+    /// The first address of the network.
+    pub fn address(&self) -> IpAddr {
+        self.0.network()
+    }
+
+    /// The length of the prefix, in bits.
+    pub fn prefix(&self) -> u8 {
+        self.0.prefix_len()
+    }
+
     /// An IPv4 client on an IPv6 socket counts as an IPv4 client.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
+    }
+}
+
+/// The network that has only this address.
+impl From<IpAddr> for Network {
+    fn from(address: IpAddr) -> Self {
+        Self(address.into())
     }
 }
 

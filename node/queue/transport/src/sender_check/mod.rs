@@ -60,6 +60,8 @@ pub struct SenderVerdict {
     pub rejection: Option<Rejection>,
     /// The message does not pass a DMARC policy of `reject` or `quarantine`.
     pub fails_enforcing_dmarc: bool,
+    /// What SPF and DKIM alone say about the envelope's sender, without the look-up of its domain's own servers.
+    pub by_spf_or_dkim: Proof,
     /// The result of each method, for the metrics.
     pub results: [(&'static str, &'static str); 3],
 }
@@ -124,6 +126,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> SenderVerdict {
     ]
     .join("; ");
     let mut evidence = Evidence::in_results(&results, sender);
+    let by_spf_or_dkim = evidence.proof();
     // The null sender is never notified, so its proof is not worth more DNS queries.
     let domain = sender.filter(|_| *reverse_path != ReversePath::Null);
     if let Some(domain) = domain.filter(|_| evidence.proof() != Proof::Authenticated) {
@@ -142,6 +145,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> SenderVerdict {
         },
         results: [("spf", spf.word()), ("dkim", dkim), ("dmarc", dmarc.word())],
         fails_enforcing_dmarc: dmarc.fails_enforcement,
+        by_spf_or_dkim,
         rejection: dmarc.rejection(),
     }
 }

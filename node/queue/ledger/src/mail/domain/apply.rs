@@ -13,7 +13,7 @@ use crate::customers::{account, allowance, colleague, inbox, order, plan, suspen
 use crate::mail::probation::health;
 use crate::mail::queue::counts;
 use crate::mail::recipients::lost_names;
-use crate::mail::{finished, grace, outage, recipients, verify_cache};
+use crate::mail::{finished, grace, outage, recipients, sender_list, verify_cache};
 use crate::query::DomainRecord;
 use crate::{
     KvError, KvRead, PolicyChange, Primary, Refusal, Reply, Route, Tx, migration, query, refuse,
@@ -232,6 +232,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErr
     sent::forget(tx.kv, domain)?;
     lost_names::forget(tx.kv, domain)?;
     verify_cache::apply::forget(tx.kv, domain)?;
+    sender_list::apply::forget(tx.kv, domain)?;
     colleague::apply::forget(tx, domain)?;
     account::apply::forget_domain(tx.kv, domain, &record.reference)?;
     target::forget(tx.kv, domain)?;
