@@ -16,6 +16,7 @@ use holdfast_net::dns::{Resolver, ascii};
 use holdfast_operations::accounts::Authenticator;
 use holdfast_operations::maintenance::shared_settings::portal_url;
 use holdfast_operations::notices::message::NoticeMail;
+use holdfast_operations::notices::text::Text;
 use holdfast_operations::notices::{event_type, webhook};
 use holdfast_operations::provider::brand::Branding;
 use holdfast_smtp::login::Login;
@@ -52,20 +53,33 @@ impl Notifier for BrandedNotifier {
         event_type(event)
     }
 
-    fn write_mail(&self, cluster: &Cluster, notice: Notice<'_>) -> Result<Vec<u8>, KvError> {
-        let portal = portal_url(cluster);
-        let me = cluster.me();
-        let first = cluster.members().into_iter().min_by_key(|it| it.id);
-        let mail = NoticeMail {
-            events: notice.events,
-            owner: notice.owner,
-            target: notice.target,
-            node: &ascii(&me.smtp_name),
-            cluster: &ascii(&first.as_ref().unwrap_or(me).smtp_name),
-            portal: portal.as_deref(),
-            head: &Branding::read(&cluster.view())?,
-        };
-        Ok(mail.write())
+    fn write_mail<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        notice: Notice<'a>,
+    ) -> BoxFuture<'a, Result<Vec<u8>, KvError>> {
+        Box::pin(async move {
+            let Notice {
+                owner,
+                target,
+                events,
+            } = notice;
+            let portal = portal_url(cluster);
+            let text = Text::for_target(cluster, owner, target, events, portal.as_deref()).await?;
+            let me = cluster.me();
+            let first = cluster.members().into_iter().min_by_key(|it| it.id);
+            let mail = NoticeMail {
+                events,
+                text: &text,
+                owner,
+                target,
+                node: &ascii(&me.smtp_name),
+                cluster: &ascii(&first.as_ref().unwrap_or(me).smtp_name),
+                portal: portal.as_deref(),
+                head: &Branding::read(&cluster.view())?,
+            };
+            Ok(mail.write())
+        })
     }
 
     fn post<'a>(

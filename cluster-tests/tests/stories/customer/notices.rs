@@ -193,7 +193,8 @@ fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same
             assert!(request.is_signed && request.id == moved.id, "{request:?}");
         }
         assert_eq!(moved.json()["data"]["domain"], DOMAIN);
-        assert!(chat.json()["text"].is_string() && push.body.starts_with("The mail server of"));
+        let subject = format!("{} is down: {DOMAIN}, 1 message", primary.address());
+        assert!(chat.json()["text"].is_string() && push.body.starts_with(&subject));
 
         let sender = wait_for("the node that sends", || {
             sandbox
@@ -209,5 +210,54 @@ fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same
         });
         assert_eq!((&again.id, again.is_signed), (&hanging.id, true));
         assert!(hook.requests("/private").is_empty());
+    });
+}
+
+#[test]
+#[ignore = "needs ops/test"]
+fn an_operator_hears_once_of_a_server_that_is_down_and_a_program_once_for_each_domain() {
+    apart(|| {
+        let mut primary = Mailbox::new();
+        let server = primary.address().to_string();
+        let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
+        let sandbox = Sandbox::start(1, DOMAIN, primary.address());
+        // The domains announce the outage one after the other.
+        let domains = [("a.test", "6s"), ("b.test", "9s"), ("c.test", "12s")];
+        for (name, time) in domains {
+            let options = ["--primary", &server, "--notify-after", time];
+            sandbox.must("n1", &[&["domain", "add", name][..], &options].concat());
+        }
+        add_hook(&sandbox, &hook, "/text", "text");
+        add_hook(&sandbox, &hook, "/json", "json");
+        let own = ["notify", "add", &hook.url("/own"), "--domain", "a.test"];
+        let options = ["--format", "text", "--private-addresses", "allow"];
+        sandbox.must("n1", &[&own[..], &options].concat());
+        for to in ["joe@a.test", "joe@b.test", "joe@c.test", JOE] {
+            assert_eq!(send(sandbox.node("n1").smtp, BOB, to, "one").code, 250);
+        }
+
+        hook.wait_for("/json", "c.test is down");
+        primary.come_up();
+        hook.wait_for("/json", "c.test is back");
+        let subjects = |path| {
+            let requests = hook.requests(path).into_iter();
+            Vec::from_iter(requests.map(|it| it.body.lines().next().unwrap().to_owned()))
+        };
+        assert_eq!(
+            subjects("/text"),
+            [
+                format!("{server} is down: 4 domains, 4 messages"),
+                format!("{server} is back: 4 domains, 4 messages"),
+                format!("{server} has accepted the queued mail: a.test, 1 message"),
+            ]
+        );
+        let events = hook.requests("/json");
+        let down = events
+            .iter()
+            .filter(|it| it.json()["type"] == "server.down");
+        assert_eq!(down.count(), domains.len());
+        assert_eq!(subjects("/own")[0], "The mail server of a.test is down");
+        let own = hook.requests("/own");
+        assert!(own.iter().all(|it| !it.body.contains("b.test")), "{own:?}");
     });
 }

@@ -20,7 +20,9 @@ use holdfast_ledger::{
 };
 use holdfast_mail::{Domain, Network};
 use holdfast_operations::accounts::issuer;
+use holdfast_operations::domains::by_primary::PrimarySelector;
 use holdfast_operations::domains::change::{self, Change, Changed};
+use holdfast_operations::domains::consequences::with_follow_plan;
 use holdfast_operations::domains::contract::retired;
 use holdfast_operations::domains::explain::{BY_MX, REFUSED_MAX, Units};
 use holdfast_operations::domains::lifetime::Shortened;
@@ -28,6 +30,7 @@ use holdfast_operations::domains::names::{current_record, parse};
 use holdfast_operations::domains::state::{Audience, DomainState};
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
 use holdfast_operations::domains::{check, moved};
+use holdfast_operations::provider::plans;
 use holdfast_operations::readiness;
 use holdfast_operations::self_service::DomainActor;
 use holdfast_operations::{Error, erasure};
@@ -197,7 +200,16 @@ pub(super) async fn set(
     let warnings = [primary_warning, filter_warning];
     Ok(match changed {
         Changed::Order(order) => {
-            to_wire(&cluster.view(), Summary::of_order(&cluster.view(), &order)?)?
+            let (view, terms) = (cluster.view(), &order.terms);
+            let overrides = plans::overrides(&view, &terms.plan, terms.extra_steps, &terms.policy)?;
+            let overrides =
+                overrides.filter(|_| request.plan.is_some() || request.extra_steps.is_some());
+            wire::Domain {
+                consequences: Vec::from_iter(
+                    overrides.map(|it| with_follow_plan(&it, &order.name)),
+                ),
+                ..to_wire(&view, Summary::of_order(&view, &order)?)?
+            }
         }
         Changed::Domain {
             name,
@@ -356,11 +368,17 @@ pub(super) fn in_pages(
 ) -> Result<ResultStream<wire::DomainList>, Error> {
     let cluster = call.cluster()?;
     let has_orders = filter.is_some();
-    let wire::DomainFilter { state, plan, brief } = filter.unwrap_or_default();
+    let wire::DomainFilter {
+        state,
+        plan,
+        brief,
+        primary,
+    } = filter.unwrap_or_default();
     let listing = Listing {
         reference: None,
         state,
         plan,
+        primary: primary.as_deref().map(PrimarySelector::parse).transpose()?,
         has_orders,
         after: None,
     };

@@ -7,12 +7,14 @@ use holdfast_admin_proto::{
     Domain as Shown, DomainAndRouteSetRequest, DomainSetRequest, RouteSetRequest, Shortened,
 };
 use holdfast_mail::address::to_unicode;
+use holdfast_operations::domains::by_primary::PrimarySelector;
 use holdfast_operations::domains::state::quota::Limit;
 use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
 
 use super::flags::{self, Settings};
 use super::route::{self, Route, RouteChange};
+use super::selection::parse_primary;
 use super::shortened::{self, EXPIRE_NOW, NO_GRACE, YES};
 use crate::client::{self, Client, by_name};
 use crate::failure::{Exit, Failure};
@@ -40,9 +42,23 @@ pub(crate) struct NewDomain {
     pub(crate) yes: bool,
 }
 
-#[derive(Args, Debug, Default)]
-pub(crate) struct DomainChange {
+#[derive(Args, Debug)]
+pub(crate) struct SetDomains {
     /// The domain
+    #[arg(required_unless_present = "with_primary")]
+    pub(crate) name: Option<String>,
+    /// Instead of one domain, all domains that have this primary now. Without a port: at any port. It shows the
+    /// changes, and asks unless you add --yes
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = parse_primary)]
+    #[arg(conflicts_with_all = ["name", "remove_issuer", "keep_private_addresses"])]
+    with_primary: Option<PrimarySelector>,
+    #[command(flatten)]
+    change: DomainChange,
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct DomainChange {
+    #[arg(skip)]
     pub(crate) name: String,
     /// Where its mail is delivered; `mx`: to the hosts that its MX records list before ours
     #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "to")]
@@ -56,7 +72,8 @@ pub(crate) struct DomainChange {
     /// Only check whether it is possible
     #[arg(long)]
     pub(crate) dry_run: bool,
-    #[arg(long, help = YES)]
+    /// Confirm a --lifetime below one hour, and the changes of --with-primary
+    #[arg(long)]
     pub(crate) yes: bool,
     /// Turn off the customer's single sign-on, and end its sessions. Only the customer can turn it on again
     #[arg(long, conflicts_with_all = ["dry_run", "expire_now"])]
@@ -93,6 +110,15 @@ pub(crate) enum Existence {
 }
 
 impl DomainChange {
+    pub(super) fn check_names_a_change(&self, failed: &str) -> Result<(), Failure> {
+        if self.names_nothing() && !self.expire_now {
+            return Err(Failure::new(failed, "no change was specified")
+                .exit(Exit::Usage)
+                .fix("see `holdfast domain set --help`"));
+        }
+        Ok(())
+    }
+
     fn names_nothing(&self) -> bool {
         self.names_only_route() && self.route == Route::default()
     }
@@ -130,18 +156,20 @@ pub(super) async fn add(
 
 pub(super) async fn modify(
     client: &mut Client,
-    asked: &DomainChange,
+    asked: SetDomains,
     output: Output,
 ) -> Result<(), Failure> {
+    if let Some(primary) = &asked.with_primary {
+        return super::change_many::run(client, primary, &asked.change, output).await;
+    }
+    let asked = &DomainChange {
+        name: asked.name.unwrap_or_default(),
+        ..asked.change
+    };
     if asked.remove_issuer || asked.keep_private_addresses {
         return change_inboxes(client, asked, output).await;
     }
-    if asked.names_nothing() && !asked.expire_now {
-        let failed = format!("{} was not changed", asked.name);
-        return Err(Failure::new(failed, "no change was specified")
-            .exit(Exit::Usage)
-            .fix("see `holdfast domain set --help`"));
-    }
+    asked.check_names_a_change(&format!("{} was not changed", asked.name))?;
     set_and_print(client, asked, Existence::Must, "changed", output).await?;
     if asked.subscription.plan.is_none() || asked.dry_run || output.is_json() {
         return Ok(());
@@ -203,33 +231,54 @@ pub(crate) async fn set(
         "set"
     };
     let failed = format!("{} was not {verb}", asked.name);
-    shortened::check_unit(&failed, asked.settings.0.lifetime_ms, asked.yes)?;
+    let route = checked_route(asked, &failed)?;
+    set_checked(client, asked, route, known, &failed).await
+}
+
+/// Checks what needs no node, and returns the change of the route if there is one.
+pub(super) fn checked_route(
+    asked: &DomainChange,
+    failed: &str,
+) -> Result<Option<RouteSetRequest>, Failure> {
+    shortened::check_unit(failed, asked.settings.0.lifetime_ms, asked.yes)?;
+    let names_route = asked.route != Route::default();
+    let route = names_route.then(|| route::request(&asked.name, &asked.route, failed));
+    route.transpose()
+}
+
+/// `route` is from [`checked_route`].
+pub(super) async fn set_checked(
+    client: &mut Client,
+    asked: &DomainChange,
+    route: Option<RouteSetRequest>,
+    known: Existence,
+    failed: &str,
+) -> Result<Shown, Failure> {
     let domain = request(asked, known);
-    if asked.route == Route::default() {
-        return send(client, Some(domain), None, &failed).await;
-    }
-    let route = route::request(&asked.name, &asked.route, &failed)?;
-    let before = client::answer(&failed, client.domain_get(by_name(&asked.name))).await?;
+    let Some(route) = route else {
+        return send(client, Some(domain), None, failed).await;
+    };
+    let before = client::answer(failed, client.domain_get(by_name(&asked.name))).await?;
     let new_primary = asked.primary.as_deref();
     let primary = Some(&before.primary[..]);
     let RouteChange { request, mut new } =
-        RouteChange::ask(client, route, new_primary, primary, &failed).await?;
+        RouteChange::ask(client, route, new_primary, primary, failed).await?;
     let route = Some(RouteSetRequest {
         dry_run: asked.dry_run,
         ..request
     });
     let domain = if asked.names_only_route() && !asked.expire_now {
-        send(client, None, route, &failed).await?;
+        send(client, None, route, failed).await?;
         Shown {
             shortened: None,
             ..before
         }
     } else {
-        send(client, Some(domain), route, &failed).await?
+        send(client, Some(domain), route, failed).await?
     };
     // The dry run of the route did not know the new primary.
     if new_primary.is_some() && !asked.dry_run {
-        let after = client::answer(&failed, client.domain_get(by_name(&asked.name))).await;
+        let after = client::answer(failed, client.domain_get(by_name(&asked.name))).await;
         new = after.ok().and_then(|it| it.route).unwrap_or(new);
     }
     Ok(Shown {
@@ -310,19 +359,13 @@ async fn set_and_print(
         eprintln!("warning: {}", output::plain(&domain.warning));
     }
     if output.is_json() && asked.dry_run {
-        let mut value = dry_run_json(&domain, asked);
-        value["consequences"] = domain.consequences.into();
-        output.json("domain/v1", &value)?;
+        output.json("domain/v1", &dry_run_json(&domain, asked))?;
     } else if output.is_json() {
         let failed = format!(
             "{} was {done}, but its settings could not be read",
             asked.name
         );
-        let after = client::answer(&failed, client.domain_get(by_name(&asked.name))).await?;
-        let mut value = super::as_json(&after);
-        value["shortened"] = shortened::as_json(domain.shortened.as_ref());
-        value["dry_run"] = false.into();
-        value["consequences"] = domain.consequences.into();
+        let value = changed_json(client, &asked.name, domain, &failed).await?;
         output.json("domain/v1", &value)?;
     } else if known != Existence::MustNot && asked.names_nothing() && domain.shortened.is_none() {
         output.line(NO_GRACE)?;
@@ -353,6 +396,21 @@ async fn set_and_print(
     Ok(())
 }
 
+/// The JSON of a domain after a change, to which the node has given this `answer`.
+pub(super) async fn changed_json(
+    client: &mut Client,
+    name: &str,
+    answer: Shown,
+    failed: &str,
+) -> Result<Value, Failure> {
+    let after = client::answer(failed, client.domain_get(by_name(name))).await?;
+    let mut value = super::as_json(&after);
+    value["shortened"] = shortened::as_json(answer.shortened.as_ref());
+    value["dry_run"] = false.into();
+    value["consequences"] = answer.consequences.into();
+    Ok(value)
+}
+
 /// The options of `domain set` that bring the former lifetime back. `names_lifetime`: the change names --lifetime.
 pub(super) fn undo_options(
     before: Option<&Shown>,
@@ -381,7 +439,7 @@ pub(super) fn undo_options(
 }
 
 /// One line for each given option, such as `quota: none -> 500 MB`.
-fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<String> {
+pub(super) fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<String> {
     let old = before.and_then(|before| before.policy.as_ref());
     let old: BTreeMap<&str, String> = old
         .map(|old| flags::texts(old).collect())
@@ -460,7 +518,7 @@ fn with_dns_name(name: &str) -> String {
 }
 
 /// The JSON of a dry run. It has only the given settings, because the reply does not have the others.
-fn dry_run_json(domain: &Shown, asked: &DomainChange) -> Value {
+pub(super) fn dry_run_json(domain: &Shown, asked: &DomainChange) -> Value {
     let mut value = json!({
         "name": domain.name,
         "unicode_name": to_unicode(&domain.name),
@@ -483,6 +541,7 @@ fn dry_run_json(domain: &Shown, asked: &DomainChange) -> Value {
     if asked.subscription.follow_plan {
         value["follow_plan"] = true.into();
     }
+    value["consequences"] = json!(domain.consequences);
     value
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod shortened;
 
 pub(crate) mod apply;
 mod change;
+mod change_many;
 mod dns;
 mod erase;
 mod feeds;
@@ -16,6 +17,7 @@ mod outages;
 mod pause;
 mod pickup_acl;
 mod remove;
+mod selection;
 mod setup;
 mod show;
 mod signing;
@@ -23,6 +25,7 @@ mod state;
 
 use clap::Subcommand;
 use holdfast_admin_proto::DomainFilter;
+use holdfast_operations::domains::by_primary::PrimarySelector;
 
 use crate::cli::Global;
 use crate::client;
@@ -37,12 +40,13 @@ use apply::export::Export;
 pub(crate) use apply::export::as_toml;
 pub(crate) use apply::export::{Keys, print_keys};
 use apply::{Apply, export};
-use change::NewDomain;
 pub(crate) use change::{DomainChange, Existence, change_line, set};
+use change::{NewDomain, SetDomains};
 pub(crate) use file::Value as KeyValue;
 #[cfg(test)]
 pub(crate) use file::count_domains;
 use recipients::verify_cache::VerifyCache;
+use selection::NameOrPrimary;
 use setup::Setup;
 use show::{ProvenDomains, as_json, or_none};
 
@@ -55,7 +59,7 @@ pub(crate) enum Domain {
     ///
     /// Omitted settings are unchanged.
     #[command(after_help = SET)]
-    Set(DomainChange),
+    Set(SetDomains),
     /// Add and change many domains from a file
     ///
     /// Running it again changes nothing.
@@ -80,6 +84,9 @@ pub(crate) enum Domain {
         /// Only those on this plan; `none` for those without one
         #[arg(long, value_name = "NAME")]
         plan: Option<String>,
+        /// Only those with this primary. Without a port: at any port
+        #[arg(long, value_name = "HOST[:PORT]", value_parser = selection::parse_primary)]
+        primary: Option<PrimarySelector>,
     },
     /// List when a domain's primary was down, and what happened to the mail
     Outages {
@@ -128,8 +135,8 @@ pub(crate) enum Domain {
     },
     /// Print the lines to add to a domain's zone, in BIND format
     Dns {
-        /// The domain
-        name: String,
+        #[command(flatten)]
+        which: NameOrPrimary,
         /// How many of our nodes: one, or several in different regions [default: as many as the
         /// domain's plan says, or 3]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10))]
@@ -144,8 +151,8 @@ pub(crate) enum Domain {
     ///
     /// It prints a fix for each fault (exit 3 if there is one).
     Check {
-        /// The domain
-        name: String,
+        #[command(flatten)]
+        which: NameOrPrimary,
     },
     /// Keep mail that the primary refuses, as after an outage
     ///
@@ -227,11 +234,13 @@ const ADD: &str = r#"Examples:
 const SET: &str = r#"Examples:
   holdfast domain set example.org --lifetime 30d
   holdfast domain set example.org --primary 192.0.2.25:25 --dry-run
+  holdfast domain set --with-primary old.example.net --primary new.example.net   # move a server's domains
   holdfast domain set example.org --tls verified --login backup --secret-file secret
   holdfast domain set example.org --expire-now   # end the grace period after a shorter --lifetime"#;
 
 const LIST: &str = r#"Examples:
   holdfast domain list --state unprotected
+  holdfast domain list --primary mail.example.net
   holdfast domain list --state red --plan premium"#;
 
 const APPLY: &str = r#"Examples:
@@ -275,7 +284,6 @@ const PICKUP_ACL: &str = r#"Example:
 pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Result<Exit, Failure> {
     let name = match &command {
         Domain::Add(NewDomain { name, .. })
-        | Domain::Set(DomainChange { name, .. })
         | Domain::Show { name }
         | Domain::Outages { name }
         | Domain::Recipients(Recipients { name, .. })
@@ -283,19 +291,20 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
         | Domain::Route { name, .. }
         | Domain::Setup(Setup { name, .. })
         | Domain::PickupAcl { name, .. }
-        | Domain::Dns { name, .. }
-        | Domain::Check { name }
         | Domain::Source(source::Source { name, .. })
         | Domain::Signing(signing::Signing { name, .. })
         | Domain::Prove { name, .. }
         | Domain::Suspend { name }
         | Domain::Cancel { name, .. }
         | Domain::Resume { name }
-        | Domain::Pause(pause::Pause { name, .. })
         | Domain::CancelServerChange { name }
         | Domain::RestartProbation { name }
         | Domain::Erase(erase::Erase { name, .. })
         | Domain::Remove { name, .. } => name.clone(),
+        Domain::Set(asked) => asked.name.clone().unwrap_or_default(),
+        Domain::Dns { which, .. }
+        | Domain::Check { which }
+        | Domain::Pause(pause::Pause { which, .. }) => which.name().to_owned(),
         Domain::Apply(_)
         | Domain::Feeds(_)
         | Domain::Export(_)
@@ -313,25 +322,29 @@ async fn dispatch(global: &Global, command: Domain, output: Output) -> Result<Ex
     let connect = || client::connect(global);
     match command {
         Domain::Add(asked) => change::add(&mut connect().await?, asked, output).await?,
-        Domain::Set(asked) => change::modify(&mut connect().await?, &asked, output).await?,
+        Domain::Set(asked) => change::modify(&mut connect().await?, asked, output).await?,
         Domain::Apply(asked) => apply::run(global, &asked, output).await?,
         Domain::Feeds(asked) => feeds::run(&mut connect().await?, asked, output).await?,
         Domain::Export(asked) => export::run(&connect().await?, &asked, output).await?,
         // This command needs no connection, because the Postfix machine may have no node.
         Domain::FromPostfix(asked) => return postfix::run(&asked, output),
-        Domain::List { state, plan } => {
+        Domain::List {
+            state,
+            plan,
+            primary,
+        } => {
             let state = state
                 .unwrap_or_default()
                 .to_ascii_lowercase()
                 .replace("gray", "grey");
             let plan = plan.map(|plan| if plan == "none" { String::new() } else { plan });
-            let brief = !output.is_json();
-            show::list(
-                &connect().await?,
-                DomainFilter { state, plan, brief },
-                output,
-            )
-            .await?;
+            let filter = DomainFilter {
+                state,
+                plan,
+                brief: !output.is_json(),
+                ..DomainFilter::default()
+            };
+            show::list(&connect().await?, filter, primary.as_ref(), output).await?;
         }
         Domain::Outages { name } => outages::run(&mut connect().await?, name, output).await?,
         Domain::Show { name } => show::one(&mut connect().await?, name, output).await?,
@@ -345,14 +358,14 @@ async fn dispatch(global: &Global, command: Domain, output: Output) -> Result<Ex
         Domain::PickupAcl { name, who } => {
             pickup_acl::run(&mut connect().await?, &name, &who, output).await?;
         }
-        Domain::Dns { name, hosts } => {
-            dns::zone(&mut connect().await?, &name, hosts, output).await?;
+        Domain::Dns { which, hosts } => {
+            dns::zone(connect().await?, &which, hosts, output).await?;
         }
         Domain::Setup(asked) => {
             return setup::run(&mut connect().await?, &asked, output).await;
         }
-        Domain::Check { name } => {
-            return dns::check(&mut connect().await?, &name, output).await;
+        Domain::Check { which } => {
+            return dns::check(connect().await?, &which, output).await;
         }
         Domain::Source(asked) => return source::run(&mut connect().await?, asked, output).await,
         Domain::Signing(asked) => return signing::run(&mut connect().await?, asked, output).await,
@@ -368,7 +381,7 @@ async fn dispatch(global: &Global, command: Domain, output: Output) -> Result<Ex
         Domain::Resume { name } => {
             state::suspend(&mut connect().await?, name, false, output).await?
         }
-        Domain::Pause(asked) => pause::run(&mut connect().await?, asked, output).await?,
+        Domain::Pause(asked) => pause::run(connect().await?, asked, output).await?,
         Domain::CancelServerChange { name } => {
             state::cancel_server_change(&mut connect().await?, name, output).await?;
         }

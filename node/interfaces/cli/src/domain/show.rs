@@ -2,11 +2,12 @@
 
 use holdfast_admin_proto::{Domain as Shown, DomainFilter, DomainList, DomainState, Problem};
 use holdfast_mail::address::to_unicode;
+use holdfast_operations::domains::by_primary::PrimarySelector;
 use holdfast_operations::domains::mx_coverage::MxCoverage;
 use serde_json::{Value, json};
 
 use super::recipients::{self, source};
-use super::{flags, route, shortened};
+use super::{flags, route, selection, shortened};
 use crate::client::{self, Client};
 use crate::failure::Failure;
 use crate::output::{self, Now, Output};
@@ -59,16 +60,23 @@ pub(super) async fn one(client: &mut Client, name: String, output: Output) -> Re
 pub(super) async fn list(
     client: &Client,
     filter: DomainFilter,
+    primary: Option<&PrimarySelector>,
     output: Output,
 ) -> Result<(), Failure> {
     let failed = "the domains were not listed";
     let is_all = filter.state.is_empty() && filter.plan.is_none();
-    let mut pages = search(client, filter, failed).await?;
+    let mut pages = FoundDomains::ask(client, filter, primary, failed).await?;
     let mut list = output.list("domain/v1", &COLUMNS, &NUMBERS);
+    let mut is_empty = true;
     while let Some(page) = pages.next(failed).await? {
-        for domain in &page.domains {
+        is_empty &= page.is_empty();
+        for domain in &page {
             list.add(|| as_json(domain), row(domain))?;
         }
+    }
+    if let Some(primary) = primary.filter(|_| is_empty) {
+        // A mistyped server must not look like one whose domains are all well.
+        selection::names(client, primary, failed, |_| false).await?;
     }
     list.end(if is_all {
         "No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT"
@@ -77,8 +85,37 @@ pub(super) async fn list(
     })
 }
 
+/// The domains and orders that match a filter, in pages.
+pub(super) struct FoundDomains {
+    pages: client::Pages<DomainList>,
+    primary: Option<PrimarySelector>,
+}
+
+impl FoundDomains {
+    pub(super) async fn ask(
+        client: &Client,
+        mut filter: DomainFilter,
+        primary: Option<&PrimarySelector>,
+        failed: &str,
+    ) -> Result<Self, Failure> {
+        filter.primary = primary.map(ToString::to_string);
+        let pages = client::pages(failed, client.clone().domain_search(filter)).await?;
+        let primary = primary.cloned();
+        Ok(Self { pages, primary })
+    }
+
+    pub(super) async fn next(&mut self, failed: &str) -> Result<Option<Vec<Shown>>, Failure> {
+        let mut page = self.pages.next(failed).await?.map(|page| page.domains);
+        // A node of 0.6.0 ignores the filter's primary, and sends all domains.
+        if let (Some(domains), Some(primary)) = (&mut page, &self.primary) {
+            domains.retain(|domain| primary.matches_shown(&domain.primary));
+        }
+        Ok(page)
+    }
+}
+
 /// All domains in pages, without their sentences. Those that are only ordered are left out.
-pub(super) struct ProvenDomains(client::Pages<DomainList>);
+pub(super) struct ProvenDomains(FoundDomains);
 
 impl ProvenDomains {
     pub(super) async fn ask(client: &Client, failed: &str) -> Result<Self, Failure> {
@@ -86,24 +123,18 @@ impl ProvenDomains {
             brief: true,
             ..DomainFilter::default()
         };
-        search(client, filter, failed).await.map(Self)
+        FoundDomains::ask(client, filter, None, failed)
+            .await
+            .map(Self)
     }
 
     pub(super) async fn next(&mut self, failed: &str) -> Result<Option<Vec<Shown>>, Failure> {
-        let mut page = self.0.next(failed).await?.map(|page| page.domains);
+        let mut page = self.0.next(failed).await?;
         if let Some(domains) = &mut page {
-            domains.retain(|domain| domain.proof.is_none());
+            domains.retain(selection::is_proven);
         }
         Ok(page)
     }
-}
-
-async fn search(
-    client: &Client,
-    filter: DomainFilter,
-    failed: &str,
-) -> Result<client::Pages<DomainList>, Failure> {
-    client::pages(failed, client.clone().domain_search(filter)).await
 }
 
 fn row(domain: &Shown) -> [String; 7] {

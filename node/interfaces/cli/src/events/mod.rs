@@ -37,7 +37,10 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
     }
     let failed = "the events could not be read";
     let mut client = client::connect(global).await?;
-    let mut events = client::untimed(failed, client.events(EventsRequest { follow }).await)?;
+    // Programs rely on an event for each domain.
+    let by_primary = !output.is_json();
+    let asked = EventsRequest { follow, by_primary };
+    let mut events = client::untimed(failed, client.events(asked).await)?;
     let mut exit = Exit::Done;
     let mut has_remarks = false;
     while let Some(event) = client::next(failed, &mut events).await? {
@@ -86,6 +89,7 @@ fn as_json(event: &Event) -> Value {
         "text": event.text,
         "node": output::non_empty(&event.node),
         "domain": output::non_empty(&event.domain),
+        "primary": output::non_empty(&event.primary),
         "alert": output::non_empty(&event.alert),
     });
     if event.remark {

@@ -13,7 +13,7 @@ use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_operations::Error;
 use holdfast_operations::whereabouts::why_down;
 use holdfast_reports::Event;
-use holdfast_reports::events::events;
+use holdfast_reports::events::{Grouping, events};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -171,7 +171,8 @@ impl Finder {
 }
 
 async fn find(console: &Console) -> Result<Vec<Group>, Error> {
-    let mut events = events(console.cluster.clone(), console.surveys.clone(), false);
+    let (cluster, surveys) = (console.cluster.clone(), console.surveys.clone());
+    let mut events = events(cluster, surveys, false, Grouping::PerDomain);
     let mut groups = Vec::new();
     while let Some(event) = events.recv().await {
         add(&mut groups, event?);

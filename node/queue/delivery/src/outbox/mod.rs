@@ -39,6 +39,7 @@ pub(crate) mod other_nodes;
 mod pending;
 mod receivers;
 mod recheck;
+mod repeats;
 pub(crate) mod review;
 pub(crate) mod route;
 pub(crate) mod send;
@@ -91,6 +92,7 @@ pub(super) struct Context {
     cluster: Cluster,
     settings: Arc<Settings>,
     turns: parking_lot::Mutex<turns::Turns>,
+    sent_news: parking_lot::Mutex<repeats::SentNews>,
 }
 
 pub(super) struct Outbox {
@@ -260,10 +262,12 @@ impl Outbox {
         let mut finder = std::mem::take(&mut self.finder);
         let now = cluster.time();
         let domains = self.busy_domains.destinations();
-        let targets = self.busy_targets.destinations();
+        let mut targets = self.busy_targets.destinations();
+        let sent_news = self.context.sent_news.lock().clone();
         let report = self.last_report;
         let notice = self.last_notice.clone();
         let search = cluster.read_long(move |view| {
+            targets.extend(notices::with_only_repeats(view, &sent_news, now)?);
             let work = Work {
                 pending: finder.search(view, now)?,
                 reports: send::due(view, report, &domains, now)?,
@@ -479,6 +483,7 @@ impl Context {
             cluster,
             settings,
             turns: parking_lot::Mutex::default(),
+            sent_news: parking_lot::Mutex::default(),
         }
     }
 

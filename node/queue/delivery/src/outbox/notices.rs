@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_cluster_proto::send_request::{Notices, What};
 use holdfast_context::Cluster;
+use holdfast_ledger::customers::notice::by_server::is_grouped_by_server;
 use holdfast_ledger::customers::notice::{
     Event, EventKind, NOTICE_KEPT, Target, TargetKind, shown_address,
 };
@@ -17,6 +18,7 @@ use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient, Ti
 use tokio::time::{Instant, timeout};
 
 use super::other_nodes::{Item, Sent, Server};
+use super::repeats::{NoticeBatch, SentNews};
 use super::send::{self, Outgoing};
 use super::turns::Attempted;
 use super::{Context, route};
@@ -29,13 +31,16 @@ const TARGETS_MAX: usize = 256;
 const SEARCHED_MAX: usize = 2_048;
 
 /// Notices that one task sends.
-const PER_TASK_MAX: usize = 500;
+pub(super) const PER_TASK_MAX: usize = 500;
 
 /// A task records its outcomes after this time. If the node fails, the unrecorded notices arrive twice.
 const RECORD_AFTER: Duration = Duration::from_secs(1);
 
 /// If more notices wait for a person, they go as one summary. A server that is down can have thousands of domains.
 const SEPARATE_MAX: usize = 5;
+
+/// The reply that the log shows for an event that needed no notice of its own.
+const COUNTED: &str = "included in an earlier notice about its server";
 
 /// The time limit for one mail, including the connection.
 const MAIL_TIME_MAX: Duration = Duration::from_secs(120);
@@ -57,7 +62,11 @@ pub trait Notifier: Send + Sync {
     fn event_type(&self, event: &Event) -> &'static str;
 
     /// The notice as a whole message.
-    fn write_mail(&self, cluster: &Cluster, notice: Notice<'_>) -> Result<Vec<u8>, KvError>;
+    fn write_mail<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        notice: Notice<'a>,
+    ) -> BoxFuture<'a, Result<Vec<u8>, KvError>>;
 
     /// Sends the notice to its webhook, and returns the outcome with the reply.
     fn post<'a>(
@@ -115,6 +124,27 @@ pub(super) fn search(
     Ok(found)
 }
 
+/// The operators' targets whose notices all wait, because they repeat news about a server.
+pub(super) fn with_only_repeats(
+    view: &dyn KvRead,
+    sent_news: &SentNews,
+    now: Timestamp,
+) -> Result<Vec<Lane>, KvError> {
+    let mut waiting = Vec::new();
+    if query::queued_notices(view)? == 0 {
+        return Ok(waiting);
+    }
+    for target in query::targets(view, None)? {
+        let first = query::notices(view, None, target.id, 1)?.pop();
+        if first.is_some_and(|it| it.next_at <= now) && is_grouped_by_server(None, &target) {
+            let queued = query::notices(view, None, target.id, PER_TASK_MAX)?;
+            let batch = sent_news.next_batch(view, &queued, 1, now)?;
+            waiting.extend(batch.is_none().then_some((None, target.id)));
+        }
+    }
+    Ok(waiting)
+}
+
 /// Sends the first notices of one target, until one is deferred.
 pub(super) async fn send(
     context: &Context,
@@ -135,7 +165,9 @@ pub(super) async fn send(
         queued.iter().map(dropped).collect()
     };
     let outcomes = match target {
-        Some(target) if target.gone_at_ms == 0 => attempts(context, lease, &target, &queued).await,
+        Some(target) if target.gone_at_ms == 0 => {
+            attempts(context, lease, &target, &queued).await?
+        }
         Some(_) => drop_all("not sent: the target has answered 410 Gone"),
         None => drop_all("the target was removed"),
     };
@@ -171,15 +203,24 @@ async fn attempts(
     lease: &Lease,
     target: &Target,
     queued: &[QueuedNotice],
-) -> Vec<ReportOutcome> {
+) -> Result<Vec<ReportOutcome>, KvError> {
     let owner = queued[0].owner.as_ref();
     let cluster = &context.cluster;
     let mut rest = queued;
     let mut outcomes = Vec::new();
     let began = Instant::now();
     while !rest.is_empty() && lease.is_live() && began.elapsed() < RECORD_AFTER {
-        let (part, later) = rest.split_at(batch_len(target, rest));
-        let events: Vec<Event> = part.iter().map(|it| it.event.clone()).collect();
+        let written_at = cluster.time();
+        let Some(NoticeBatch { len, events, news }) = next_batch(context, target, rest)? else {
+            break;
+        };
+        let (part, later) = rest.split_at(len);
+        if events.is_empty() {
+            let counted = |it| outcome(it, ReportFate::Delivered, COUNTED);
+            outcomes.extend(part.iter().map(counted));
+            rest = later;
+            continue;
+        }
         let is_old =
             |it: &&QueuedNotice| Timestamp(it.event.at_ms).plus(NOTICE_KEPT) <= cluster.time();
         let old = rest.iter().take_while(is_old).count();
@@ -227,9 +268,28 @@ async fn attempts(
         if fate == ReportFate::Dropped {
             break;
         }
+        context.sent_news.lock().record(target.id, news, written_at);
         rest = later;
     }
-    outcomes
+    Ok(outcomes)
+}
+
+/// The first notices of `queued` that go as one message. `None`: they wait.
+fn next_batch(
+    context: &Context,
+    target: &Target,
+    queued: &[QueuedNotice],
+) -> Result<Option<NoticeBatch>, KvError> {
+    let len = batch_len(target, queued);
+    if is_grouped_by_server(queued[0].owner.as_ref(), target) {
+        let (view, now) = (context.cluster.view(), context.cluster.time());
+        return context.sent_news.lock().next_batch(&view, queued, len, now);
+    }
+    Ok(Some(NoticeBatch {
+        len,
+        events: queued[..len].iter().map(|it| it.event.clone()).collect(),
+        news: Vec::new(),
+    }))
 }
 
 /// Tries notices for the node that has the lease. `None`: they are not queued.
@@ -315,7 +375,7 @@ async fn attempt(context: &Context, lease: &Lease, notice: Notice<'_>) -> Sent {
             Err(error) => Sent::new(Outcome::Deferred, error),
         };
     }
-    let sending = match notifier.write_mail(&context.cluster, notice) {
+    let sending = match notifier.write_mail(&context.cluster, notice).await {
         Ok(content) => mail(context, lease, &notice.target.address, content),
         Err(error) => return Sent::new(Outcome::Deferred, error),
     };

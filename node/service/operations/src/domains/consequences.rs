@@ -11,6 +11,7 @@ use holdfast_mail::{Domain, Timestamp};
 use super::explain::{BY_MX, primary_text};
 use super::feeds::silence;
 use super::lifetime::dry_run::DryRun;
+use crate::provider::plans;
 
 pub(super) async fn of_domain(
     cluster: &Cluster,
@@ -73,10 +74,27 @@ fn sentences(
             feed.server
         ));
     }
+    if commands
+        .iter()
+        .any(|it| matches!(it, Command::Subscribe { .. }))
+    {
+        let (plan, extra_steps) = query::subscription(&after, domain)?.unwrap_or_default();
+        let own = query::own_policy(&after, domain)?;
+        let overrides = plans::overrides(&after, &plan, extra_steps, &own)?;
+        says.extend(overrides.map(|overrides| with_follow_plan(&overrides, domain)));
+    }
     if old.inboxes == Reading::On && new.inboxes != Reading::On {
         says.push(inboxes_end(1, links(view, domain, now)?));
     }
     Ok(says)
+}
+
+/// Adds the command that ends the overrides to the sentence that names them.
+pub fn with_follow_plan(overrides: &str, domain: &Domain) -> String {
+    format!(
+        "{overrides} To use the plan's values: holdfast domain set {} --follow-plan",
+        domain.to_unicode()
+    )
 }
 
 pub fn login_ends(domain: &impl std::fmt::Display, user: &str) -> String {

@@ -1,6 +1,7 @@
 //! Operations on customers' domains: settings, recipients, state, DNS checks, and the set-up of their servers.
 
 pub(crate) mod awaited;
+pub mod by_primary;
 pub mod change;
 pub mod check;
 pub mod consequences;

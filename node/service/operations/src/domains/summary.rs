@@ -10,6 +10,7 @@ use holdfast_ledger::{KvError, KvRead, Order, PolicyChange, Refusal, SourceRecor
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::{Domain, Timestamp};
 
+use super::by_primary::PrimarySelector;
 use super::contract::proof;
 use super::explain::{self, BY_MX, primary_text};
 use super::names;
@@ -131,6 +132,7 @@ pub struct Listing {
     pub plan: Option<String>,
     /// An empty reference selects the domains that an operator has added.
     pub reference: Option<String>,
+    pub primary: Option<PrimarySelector>,
     /// Whether orders are listed too. An export has no orders, because its import would add them without a proof.
     pub has_orders: bool,
     pub after: Option<Domain>,
@@ -177,6 +179,11 @@ impl Listing {
                 .iter()
                 .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
             {
+                if let Some(primary) = &self.primary
+                    && !primary.selects(view, record)?
+                {
+                    continue;
+                }
                 if self.plan.is_some() {
                     let (plan, _) = query::subscription(view, &record.name)?.unwrap_or_default();
                     if !has_plan(&plan) {
@@ -193,7 +200,13 @@ impl Listing {
                 .iter()
                 .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
             {
-                if has_plan(&order.terms.plan) && has_state(&DomainState::of_order(view, order)?) {
+                let terms = &order.terms;
+                let has_primary = (self.primary.as_ref())
+                    .is_none_or(|it| it.matches(&terms.primary, terms.by_mx));
+                if has_primary
+                    && has_plan(&terms.plan)
+                    && has_state(&DomainState::of_order(view, order)?)
+                {
                     found.insert(order.name.to_string(), Summary::of_order(view, order)?);
                 }
             }

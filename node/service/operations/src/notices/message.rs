@@ -11,6 +11,7 @@ use crate::provider::brand::Branding;
 pub struct NoticeMail<'a> {
     /// Never empty.
     pub events: &'a [Event],
+    pub text: &'a Text,
     pub owner: Option<&'a Domain>,
     pub target: &'a Target,
     /// The name of the node that sends it.
@@ -25,7 +26,7 @@ impl NoticeMail<'_> {
     pub fn write(&self) -> Vec<u8> {
         let event = &self.events[0];
         let target = self.target;
-        let text = Text::from_events(self.events, self.portal);
+        let text = self.text.clone();
         let consent = self.portal.map(|portal| {
             let domain = self
                 .owner
@@ -108,8 +109,10 @@ mod tests {
             secret: "CODE".to_owned(),
             ..Target::default()
         };
+        let events = [event];
         let notice = NoticeMail {
-            events: &[event],
+            events: &events,
+            text: &Text::from_events(&events, Some("https://portal.example")),
             owner: None,
             target: &target,
             node: "mx1.example",

@@ -2,11 +2,13 @@
 //!
 //! `watch/` decides what is an event. The ledger queues a *notice* of it for each confirmed *target*, and
 //! `delivery/src/outbox/` sends the notices. Here are the operations on targets for every interface (`targets.rs`), the
-//! words of an event (`text.rs`), and its forms as a mail (`message.rs`) and as a request (`webhook.rs`).
+//! words of an event (`text.rs`, for operators `server_text.rs`), and its forms as a mail (`message.rs`) and as a
+//! request (`webhook.rs`).
 
 mod alarm_text;
 pub(crate) mod branding;
 pub mod message;
+mod server_text;
 pub mod targets;
 pub mod text;
 pub mod webhook;

@@ -1,20 +1,22 @@
 //! The subject and the text of a notice, for each kind of event.
 
-use holdfast_ledger::Primary;
-use holdfast_ledger::customers::notice::{Event, EventKind};
-use holdfast_mail::Timestamp;
+use holdfast_context::Cluster;
+use holdfast_ledger::customers::notice::by_server::is_grouped_by_server;
+use holdfast_ledger::customers::notice::{Event, EventKind, Target};
+use holdfast_ledger::{KvError, Primary, ReadAhead};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::own_sentences::{finding_for_customers, without_error_numbers};
 use holdfast_mail::printable::plain;
 use holdfast_mail::readable::{count, count_is, grouped};
+use holdfast_mail::{Domain, Timestamp};
 
-use super::alarm_text;
+use super::{alarm_text, server_text};
 use crate::domains::explain::primary_text;
 use crate::domains::feeds::silence::FeedGap;
 use crate::domains::state::addresses_wait;
 
 /// The most events that a summary lists.
-const NAMED_MAX: usize = 20;
+pub(super) const NAMED_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Text {
@@ -25,6 +27,24 @@ pub struct Text {
 }
 
 impl Text {
+    /// The text that this target gets. Only operators read about a server's other domains.
+    pub async fn for_target(
+        cluster: &Cluster,
+        owner: Option<&Domain>,
+        target: &Target,
+        events: &[Event],
+        portal: Option<&str>,
+    ) -> Result<Self, KvError> {
+        if !is_grouped_by_server(owner, target) {
+            return Ok(Self::from_events(events, portal));
+        }
+        let (events, portal) = (events.to_vec(), portal.map(str::to_owned));
+        let text = cluster.read_long(move |view| {
+            server_text::for_operators(&ReadAhead::new(view), &events, portal.as_deref())
+        });
+        text.await
+    }
+
     /// One text for all of these events. `portal` is its URL.
     pub fn from_events(events: &[Event], portal: Option<&str>) -> Self {
         let (subject, paragraphs, path) = match events {
@@ -33,17 +53,12 @@ impl Text {
                 // An alarm must not be lost among the events of many domains.
                 let (alarms, others): (Vec<_>, Vec<_>) =
                     events.iter().partition(|it| !it.alarms.is_empty());
-                let named = alarms
-                    .into_iter()
-                    .chain(others)
-                    .take(NAMED_MAX)
-                    .map(subject);
+                let named = alarms.into_iter().chain(others).take(NAMED_MAX);
+                let named = Vec::from_iter(named.map(subject));
+                let subject = summary_subject(&named[0], events.len());
                 let more = events.len().saturating_sub(NAMED_MAX) as u64;
-                let lines = named.chain((more > 0).then(|| format!("And {} more.", grouped(more))));
-                let subject = format!(
-                    "{} at your backup mail service",
-                    count(events.len() as u64, "event")
-                );
+                let more = (more > 0).then(|| format!("And {} more.", grouped(more)));
+                let lines = named.into_iter().chain(more);
                 (subject, lines.collect(), "/".to_owned())
             }
         };
@@ -61,6 +76,11 @@ impl Text {
         let all = self.paragraphs.iter().chain(&self.link);
         all.map(String::as_str).collect::<Vec<_>>().join("\n\n")
     }
+}
+
+/// The subject of the first of `all` items, and the number of the others.
+pub(super) fn summary_subject(first: &str, all: usize) -> String {
+    format!("{first} (and {} more)", grouped(all as u64 - 1))
 }
 
 pub(crate) fn subject(event: &Event) -> String {
@@ -142,7 +162,7 @@ fn about(event: &Event) -> String {
     }
 }
 
-fn paragraphs(event: &Event) -> Vec<String> {
+pub(super) fn paragraphs(event: &Event) -> Vec<String> {
     let (since, until) = (Timestamp(event.since_ms), Timestamp(event.until_ms));
     let (from, to) = (since.minute(), until.minute());
     let queued = format!("{} queued, and safe.", count_is(event.queued, "message"));
@@ -372,7 +392,7 @@ fn outage_report(event: &Event) -> Vec<String> {
     paragraphs
 }
 
-fn path(event: &Event) -> String {
+pub(super) fn path(event: &Event) -> String {
     let page = match event.kind() {
         kind if event.domain.is_empty() || kind == EventKind::DomainSkipped => {
             return "/".to_owned();

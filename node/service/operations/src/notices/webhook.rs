@@ -81,7 +81,11 @@ pub fn send<'a>(
             time_max: REQUEST_TIME_MAX,
             answer_max: 0,
         };
-        let payload = Payload::from_events(target.kind(), events, portal, brand);
+        let text = match Text::for_target(cluster, owner, target, events, portal).await {
+            Ok(text) => text,
+            Err(error) => return (Outcome::Deferred, error.to_string()),
+        };
+        let payload = Payload::new(target.kind(), events, text, brand);
         let answer = post(&client, target, &payload).await;
         if let Ok(answer) = &answer {
             record_backoff(cluster, owner, target, answer).await;
@@ -188,14 +192,8 @@ struct Payload {
 }
 
 impl Payload {
-    fn from_events(
-        kind: TargetKind,
-        events: &[Event],
-        portal: Option<&str>,
-        brand: &Brand,
-    ) -> Self {
+    fn new(kind: TargetKind, events: &[Event], mut text: Text, brand: &Brand) -> Self {
         let event = &events[0];
-        let mut text = Text::from_events(events, portal);
         text.paragraphs.extend(brand::signature(brand));
         let as_json = || vec![("content-type", "application/json".to_owned())];
         let (headers, body) = match kind {
@@ -447,7 +445,9 @@ mod tests {
             reason: "554 <!channel> @all [pay](https://a.example)".to_owned(),
             ..Event::default()
         };
-        let body = Payload::from_events(TargetKind::Chat, &[event], None, &Brand::default()).body;
+        let events = [event];
+        let text = Text::from_events(&events, None);
+        let body = Payload::new(TargetKind::Chat, &events, text, &Brand::default()).body;
         assert!(
             body.contains("&lt;!channel&gt;") && !body.contains("@all") && !body.contains("]("),
             "{body}"

@@ -3,13 +3,14 @@
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
-    Command, EXTRA_STEPS_MAX, KvRead, PLAN_NAME_BYTES_MAX, PRICE_MAX, Plan, PlanChange,
-    QUOTA_BYTES_MAX, Refusal, query,
+    Command, EXTRA_STEPS_MAX, KvError, KvRead, PLAN_NAME_BYTES_MAX, PRICE_MAX, Plan, PlanChange,
+    PolicyChange, QUOTA_BYTES_MAX, Refusal, query,
 };
 use holdfast_mail::Domain;
 
 use crate::domains::change::Change;
 use crate::domains::lifetime::{Scope, Shortened};
+use crate::domains::settings::SETTINGS;
 use crate::domains::settings::commit::SettingsChange;
 use crate::{Error, Person};
 
@@ -147,6 +148,35 @@ pub fn subscription(
     }))
 }
 
+/// The sentence that names the settings in `own` whose values differ from those of the plan, and so override it.
+/// `None`: there are none, or there is no such plan.
+pub fn overrides(
+    view: &dyn KvRead,
+    plan: &str,
+    extra_steps: u32,
+    own: &PolicyChange,
+) -> Result<Option<String>, KvError> {
+    Ok(query::plan(view, plan)?.and_then(|plan| overrides_of(&plan, extra_steps, own)))
+}
+
+fn overrides_of(plan: &Plan, extra_steps: u32, own: &PolicyChange) -> Option<String> {
+    let of_plan = PolicyChange {
+        quota_bytes: Some(plan.quota_with(extra_steps).unwrap_or(0)),
+        ..plan.settings()
+    };
+    let named = Vec::from_iter(SETTINGS.iter().filter_map(|setting| {
+        let (own, of_plan) = (setting.text(own)?, setting.text(&of_plan)?);
+        (own != of_plan).then(|| format!("{} {own} (plan: {of_plan})", setting.flag()))
+    }));
+    (!named.is_empty()).then(|| {
+        format!(
+            "The domain's own settings override the plan {}: {}.",
+            plan.name,
+            named.join(", ")
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -171,10 +201,33 @@ mod tests {
         assert!(check(&change("EUR", Some(PRICE_MAX + 1), None)).is_err());
     }
 
+    #[test]
+    fn only_own_settings_that_differ_from_the_plan_are_named_as_overrides() {
+        const DAY_MS: u64 = 86_400_000;
+        let plan = Plan {
+            lifetime_ms: 30 * DAY_MS,
+            quota_bytes: Some(1000),
+            ..basic()
+        };
+        let own = PolicyChange {
+            lifetime_ms: Some(14 * DAY_MS),
+            // The plan's quota with two steps.
+            quota_bytes: Some(1002),
+            // The plan does not set this.
+            delay_ms: Some(DAY_MS),
+            ..PolicyChange::default()
+        };
+        assert_eq!(
+            overrides_of(&plan, 2, &own).unwrap(),
+            "The domain's own settings override the plan basic: lifetime 14d (plan: 30d)."
+        );
+        assert_eq!(overrides_of(&plan, 2, &PolicyChange::default()), None);
+    }
+
     fn basic() -> Plan {
         Plan {
             inboxes: true,
-            further: holdfast_ledger::PolicyChange::default(),
+            further: PolicyChange::default(),
             grace: None,
             keep_finished_ms: 0,
             has_keep_finished: false,

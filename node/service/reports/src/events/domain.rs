@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, KvRead, ReadAhead, State};
+use holdfast_ledger::{KvError, KvRead, Primary, ReadAhead, State};
 use holdfast_mail::Timestamp;
 use holdfast_operations::domains::setup::node_addresses;
 use holdfast_operations::domains::state::{DomainState, Problem, QUEUED_AFTER, Service, States};
@@ -16,6 +16,8 @@ const QUEUED_LONG: Duration = Duration::from_secs(3 * 86_400);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Domain {
+    /// `None`: the domain's MX records name it.
+    pub(super) primary: Option<Primary>,
     /// Since when its oldest mail has waited.
     pub(super) queued: Option<Timestamp>,
     pub(super) is_queued_long: bool,
@@ -70,6 +72,7 @@ impl Domain {
         let oldest = state.oldest.and(state.oldest_at_risk);
         let waited = |time| oldest.filter(|since| at.since(*since) >= time);
         Ok(Self {
+            primary: (!query::route(view, name)?.by_mx).then(|| record.primary.clone()),
             queued: waited(QUEUED_AFTER),
             is_queued_long: waited(QUEUED_LONG).is_some(),
             messages: query::counts(view, name)?.messages,
@@ -88,6 +91,7 @@ impl Domain {
 
     pub(super) fn healthy_baseline(&self) -> Self {
         Self {
+            primary: self.primary.clone(),
             bounced: if self.has_bounced_long_ago {
                 self.bounced
             } else {

@@ -4,6 +4,7 @@
 //! before. The first pass is compared with a cluster in which all is well, so it reports all current problems. Programs
 //! read the `kind` of an event, so a released kind never changes.
 
+mod by_primary;
 mod cancellations;
 mod copies;
 mod domain;
@@ -27,6 +28,7 @@ use holdfast_ledger::members::readiness::{self, Remark};
 use holdfast_mail::Timestamp;
 use holdfast_mail::readable::count;
 use holdfast_operations::Error;
+use holdfast_operations::domains::explain::{BY_MX, primary_text};
 use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange, Published};
 use holdfast_operations::mail_search::domains_with_missed_mail;
 use holdfast_operations::watch::Surveys;
@@ -91,10 +93,19 @@ enum CaRotation {
     AwaitsFinish,
 }
 
+/// Which events the domains of one server make.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grouping {
+    PerDomain,
+    /// One event for each cause. It names no domain if it is about several.
+    PerPrimary,
+}
+
 pub fn events(
     cluster: Cluster,
     surveys: Arc<Surveys>,
     follow: bool,
+    grouping: Grouping,
 ) -> ResultStream<report::Event> {
     let (out, events) = mpsc::channel(64);
     spawn(async move {
@@ -114,7 +125,11 @@ pub fn events(
                 state.count_undelivered(before, &watch.take());
             }
             let known = before.unwrap_or_else(|| state.healthy_baseline());
-            for event in differences(&known, &state) {
+            let mut events = differences(&known, &state);
+            if grouping == Grouping::PerPrimary {
+                events = by_primary::join(events, &state);
+            }
+            for event in events {
                 if out.send(Ok(event)).await.is_err() {
                     return;
                 }
@@ -442,6 +457,14 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event
     events.of_cancellations(&before.cancellations, &after.cancellations);
     events.of_missed(&before.missed, &after.missed);
     events.of_remarks(&before.remarks, &after.remarks);
+    for event in &mut events.list {
+        let primary = after.domains.get(&event.domain).map(|it| &it.primary);
+        event.primary = match primary {
+            Some(Some(primary)) => primary_text(primary),
+            Some(None) => BY_MX.to_owned(),
+            None => String::new(),
+        };
+    }
     events.list
 }
 

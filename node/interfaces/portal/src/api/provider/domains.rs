@@ -17,6 +17,7 @@ use holdfast_operations::domains::setup::node_addresses::Published;
 use holdfast_operations::domains::setup::restored;
 use holdfast_operations::domains::state::quota::Limit;
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
+use holdfast_operations::provider::plans;
 use holdfast_operations::{Error, Fix, erasure};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -238,6 +239,7 @@ pub(super) async fn list(
         state: search.state.unwrap_or_default(),
         plan: search.plan.map(plan),
         reference: search.reference,
+        primary: None,
         has_orders: true,
         after: position(search.after.as_deref())?,
     };
@@ -329,8 +331,16 @@ pub(super) async fn change(
         follow_plan: change.follow_plan.unwrap_or(false),
         ..Change::default()
     };
+    let changes_plan = change.plan.is_some() || change.extra_steps.is_some();
     change::set(&portal.cluster, &who.person, change).await?;
-    read(&portal, &name).await
+    let summary = Summary::load(&portal.cluster, &name).await?;
+    let (plan, steps) = (&summary.plan, summary.extra_steps);
+    let overrides = plans::overrides(&portal.cluster.view(), plan, steps, &summary.own)?;
+    let overrides = overrides.filter(|_| changes_plan);
+    let mut domain = Domain::from(summary);
+    let advice = |overrides| format!("{overrides} To use the plan's values, set follow_plan.");
+    domain.warnings.extend(overrides.map(advice));
+    Ok(Json(domain))
 }
 
 pub(super) async fn remove(

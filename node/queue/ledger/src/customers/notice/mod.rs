@@ -6,6 +6,7 @@
 
 pub(crate) mod announce;
 pub(crate) mod apply;
+pub mod by_server;
 pub(crate) mod queries;
 pub(crate) mod target;
 

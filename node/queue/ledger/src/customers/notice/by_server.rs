@@ -1,0 +1,65 @@
+//! Which events are about a server rather than about one domain. Operators get these once for all its domains.
+//!
+//! No command reads this, so it needs no feature level.
+
+use holdfast_mail::Domain;
+
+use super::{Event, EventKind, Target, TargetKind};
+use crate::{KvError, KvRead, Primary, query};
+
+/// What has happened at which server.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ServerNews {
+    pub primary: Primary,
+    pub topic: ServerTopic,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ServerTopic {
+    Down,
+    /// The outage was over when it was announced.
+    WasDown,
+    Back,
+    BacklogDelivered,
+    Refuses,
+    Stalled,
+    MailExpiring,
+    Paused,
+    StillPaused,
+    Resumed,
+}
+
+impl ServerNews {
+    /// `None`: the event is about its domain alone, or the domain names no server.
+    pub fn of_event(kv: &dyn KvRead, event: &Event) -> Result<Option<Self>, KvError> {
+        let (Some(topic), Ok(domain)) = (topic(event), Domain::from_stored(&event.domain)) else {
+            return Ok(None);
+        };
+        if query::route(kv, &domain)?.by_mx {
+            return Ok(None);
+        }
+        let primary = query::domain(kv, &domain)?.map(|record| record.primary);
+        Ok(primary.map(|primary| Self { primary, topic }))
+    }
+}
+
+fn topic(event: &Event) -> Option<ServerTopic> {
+    Some(match event.kind() {
+        EventKind::ServerDown if event.until_ms == 0 => ServerTopic::Down,
+        EventKind::ServerDown => ServerTopic::WasDown,
+        EventKind::ServerBack => ServerTopic::Back,
+        EventKind::BacklogDelivered => ServerTopic::BacklogDelivered,
+        EventKind::ServerRefuses => ServerTopic::Refuses,
+        EventKind::DeliveryStalled => ServerTopic::Stalled,
+        EventKind::MailExpiring => ServerTopic::MailExpiring,
+        EventKind::DeliveryPaused => ServerTopic::Paused,
+        EventKind::PauseReminder => ServerTopic::StillPaused,
+        EventKind::DeliveryResumed => ServerTopic::Resumed,
+        _ => return None,
+    })
+}
+
+/// Whether the target's notices are grouped by server: it is the operators', and people read it.
+pub fn is_grouped_by_server(owner: Option<&Domain>, target: &Target) -> bool {
+    owner.is_none() && target.kind() != TargetKind::Json
+}
