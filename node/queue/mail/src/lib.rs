@@ -10,6 +10,7 @@
 //! | `dsn/` | bounces and other notifications to senders |
 //! | `ip/`, `routing/` | networks and blocklists; the order of MX hosts, MTA-STS and retry delays |
 //! | `advised.rs`, `down_reason.rs`, `readable.rs`, `sentence.rs` | fixes, reasons, numbers and times for people to read |
+//! | `typed.rs` | the addresses and Message-IDs that a person types or pastes into a search |
 //! | `printable.rs` | which characters of another machine's text are never shown |
 //! | `own_sentences/` | the one place that parses Holdfast's own sentences |
 //! | `mutant.rs` | deliberate bugs that the tests must find |
@@ -33,6 +34,7 @@ pub mod routing;
 pub mod sentence;
 pub mod status;
 pub mod time;
+pub mod typed;
 
 pub use address::{Address, AddressError, Domain, ReversePath};
 pub use advised::Advised;

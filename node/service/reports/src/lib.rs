@@ -5,12 +5,13 @@
 //! - `events/`: the problems that begin and end.
 //! - `alarms/`: the faults of which operators get notices.
 //! - `readiness.rs`: whether the cluster is ready for customers. Its faults are stored.
-//! - `trace/`: the history of a message.
+//! - `trace/`: the history of a message. `described_mail.rs` finds a Message-ID in it, for lists of mail.
 //! - `domain.rs`, `drill.rs`: one domain; the drills and their schedules.
 //!
 //! The result types are declared once, in `proto/report.proto`, so that no interface has to copy them.
 
 pub mod alarms;
+pub mod described_mail;
 pub mod domain;
 pub mod drill;
 pub mod events;

@@ -6,34 +6,44 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Content, Ended, Fate, KvError, KvRead, Policy, Silence, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::Error;
-use holdfast_operations::mail_search::{MailRow, Rights, Search, Stage, State, Walk};
+use holdfast_operations::mail_search::{MailRow, Stage, State, Walk};
 use holdfast_operations::whereabouts::{FailedTries, why_queued};
 use holdfast_reports::ResultStream;
 use holdfast_system::spawn;
 use tokio::sync::mpsc;
 
-use super::PAGE;
-use crate::mail;
+use super::{PAGE, selection};
+use crate::{Call, mail};
 
 /// A search reports its progress after so many messages.
 const PROGRESS_EVERY: u64 = 10_000;
 
+/// What a list has besides the envelopes and the states.
+#[derive(Clone, Copy)]
+struct Extras {
+    progress: bool,
+    subjects: bool,
+}
+
 /// The selected mail of one domain or of all. In each domain, the oldest comes first.
 pub(crate) async fn list(
-    cluster: Cluster,
+    call: &Call,
     request: &wire::MailListRequest,
 ) -> Result<ResultStream<wire::Mail>, Error> {
-    let only = mail::domain_filter(&cluster, &request.domain).await?;
+    let cluster = call.cluster()?;
+    let selected = selection::select(call, request).await?;
     let limit = match request.limit {
         0 => usize::MAX,
         limit => usize::try_from(limit).unwrap_or(usize::MAX),
     };
-    let filter = mail::filter(request)?;
-    let walk = Walk::new(Search::new(Rights::operator(), filter), only);
-    let with_progress = request.with_progress;
+    let extras = Extras {
+        progress: request.with_progress,
+        subjects: selected.filter.with_subject,
+    };
+    let walk = selected.walk();
     let (out, mails) = mpsc::channel(64);
     spawn(async move {
-        if let Err(error) = send(&cluster, walk, limit, with_progress, &out).await {
+        if let Err(error) = send(&cluster, walk, limit, extras, &out).await {
             let _gone = out.send(Err(error.into())).await;
         }
     });
@@ -45,7 +55,7 @@ async fn send(
     cluster: &Cluster,
     mut walk: Walk,
     mut limit: usize,
-    with_progress: bool,
+    extras: Extras,
     out: &mpsc::Sender<Result<wire::Mail, Error>>,
 ) -> Result<(), KvError> {
     let mut reported = 0;
@@ -69,6 +79,7 @@ async fn send(
             let queue = Queue::read(&cluster.view(), &rows[0].domain, reports, cluster.time())?;
             for row in rows {
                 let mut mail = row_to_wire(row, &queue);
+                mail.subject = extras.subjects.then(|| row.summary().subject.clone());
                 if is_queued(row) {
                     mail.silent_nodes = std::mem::take(&mut silent_nodes);
                 }
@@ -78,7 +89,7 @@ async fn send(
             }
         }
         let (messages, all) = walk.progress(&cluster.view())?;
-        if with_progress && messages >= reported + PROGRESS_EVERY {
+        if extras.progress && messages >= reported + PROGRESS_EVERY {
             reported = messages;
             let progress = wire::Mail {
                 progress: Some(wire::MailSearched { messages, all }),
@@ -122,6 +133,7 @@ fn row_to_wire(row: &MailRow, queue: &Queue) -> wire::Mail {
         id: row.id.to_string(),
         domain: row.domain.to_string(),
         reverse_path: row.sender.clone(),
+        author: row.summary().from_address.clone(),
         recipients: row.addresses().map(str::to_owned).collect(),
         bytes: row.bytes,
         received_at_ms: row.received_at.0,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_admin_proto as wire;
 use holdfast_cluster::{NodeReport, now};
 use holdfast_context::Cluster;
-use holdfast_ledger::{Finished, query};
+use holdfast_ledger::{Finished, Role, query};
 use holdfast_mail::dsn::{HEADER_BYTES_MAX, Kind};
 use holdfast_mail::{
     BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret,
@@ -59,7 +59,7 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
     add_sentences(&cluster, &mut recipients, &whereabouts);
     let read = tokio::time::timeout(HEADER_TIME_MAX, header(&cluster, &envelope.body)).await;
     let (headers, unread) = match read {
-        Ok(Ok(header)) => (headers(&header), String::new()),
+        Ok(Ok(header)) => (headers(&header, call.role), String::new()),
         Ok(Err(why)) => (Vec::new(), why),
         Err(_) => (
             Vec::new(),
@@ -298,8 +298,11 @@ fn header_end(text: &[u8]) -> Option<usize> {
 }
 
 /// The header fields that a mail program shows.
-fn headers(header: &[u8]) -> Vec<wire::MailHeader> {
-    let header = Header::read(header);
+fn headers(header: &[u8], role: Role) -> Vec<wire::MailHeader> {
+    let mut header = Header::read(header);
+    if !Rights::shows_subjects_to(role) {
+        header.subject.clear();
+    }
     let line = |all: &[Mailbox]| Vec::from_iter(all.iter().map(Mailbox::to_string)).join(", ");
     let date = header.date.map(|at| at.rfc3339());
     let id = header.message_id.map(|id| format!("<{id}>"));
@@ -330,7 +333,10 @@ mod tests {
     fn a_header_is_shown_decoded_on_one_line_and_cannot_steer_a_screen() {
         let raw = b"Received: from a\r\n\tby b\r\nFrom: =?UTF-8?Q?J=C3=BCrgen?= <j@example.com>, k@example.com\r\n\
             Subject: =?UTF-8?Q?a=1B[2Jb=C2=9B1m?=\r\n folded\r\nMessage-ID: <1@example.com>\r\n\r\nTo: nobody\r\n";
-        let headers = headers(&raw[..header_end(raw).unwrap()]);
+        let header = &raw[..header_end(raw).unwrap()];
+        let for_operator = headers(header, Role::Operator);
+        assert!(for_operator.iter().all(|it| it.name != "Subject"));
+        let headers = headers(header, Role::Admin);
         let headers: Vec<(&str, &str)> = headers
             .iter()
             .map(|header| (header.name.as_str(), header.value.as_str()))

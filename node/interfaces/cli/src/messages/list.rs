@@ -5,20 +5,24 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use holdfast_admin_proto::{Mail, MailListRequest};
 use holdfast_mail::MessageId;
-use holdfast_mail::address::{has_part, to_unicode};
+use holdfast_mail::address::to_unicode;
 use holdfast_mail::own_sentences::without_error_numbers;
+use holdfast_mail::typed::AddressPattern;
 use holdfast_operations::mail_search::State;
 use serde_json::json;
 
-use super::listing::{ListedMail, lay_out};
+use super::listing::{ListedMail, MailTable};
 use super::states::{self, FinishedStates, OpenStates};
-use super::{Filter, clock, wanted, word_of};
+use super::{Filter, word_of};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Now, Output, progress};
 
 /// Rows of a table without --limit.
 const ROWS_DEFAULT: u64 = 100;
+
+/// A table cuts a longer subject. JSON has all that the cluster stores of it.
+const SUBJECT_CHARS_MAX: usize = 60;
 
 /// The time before each line about the progress of a search.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
@@ -53,16 +57,23 @@ pub(super) async fn run(
         None if output.is_json() => 0,
         None => ROWS_DEFAULT,
     };
-    let now_ms = clock(client, &which.filter).await?;
     let mut asked = MailListRequest {
         limit,
         states: states(&which),
         with_progress: true,
-        ..wanted(&which.filter, now_ms)
+        ..which.filter.request(client).await?
     };
     which.ended.narrow(client, &mut asked).await?;
+    let has_finished = !which.ended.states().is_empty() || which.ended.since.is_some();
+    if has_finished && which.filter.client.is_some() {
+        eprintln!(
+            "Finished mail whose content is removed is not searched, because its client is no longer known. See: holdfast mail trace --client"
+        );
+    }
+    let wanted = AddressPattern::new(&asked.to);
     let mut list = client::untimed(failed, client.mail_list(asked).await)?;
-    let mut rows = Vec::new();
+    let mut table = MailTable::new(output::terminal_columns());
+    let mut listed = 0;
     let mut last_progress = Instant::now();
     while let Some(mail) = client::next(failed, &mut list).await? {
         for node in &mail.silent_nodes {
@@ -82,24 +93,30 @@ pub(super) async fn run(
             // One line at a time: the list may not fit into memory.
             output.json("mail/v1", &as_json(&mail))?;
         } else {
-            rows.push(as_row(
-                &mail,
-                which.filter.to.as_deref().unwrap_or_default(),
-            ));
+            listed += 1;
+            output.lines(&table.add(as_row(&mail, &wanted)))?;
         }
     }
     if output.is_json() {
         return Ok(());
     }
-    if rows.is_empty() {
-        eprintln!("There is no such mail.");
-    } else {
-        output.line(lay_out(&rows, output::terminal_columns()))?;
-    }
-    if u64::try_from(rows.len()).is_ok_and(|rows| rows == limit) {
+    output.lines(&table.finish())?;
+    if listed == 0 {
+        eprintln!("{}", which.filter.nothing_found());
+        if !has_finished && describes_a_message(&which.filter) {
+            eprintln!(
+                "For mail that has left the queue, add --finished, or run: holdfast mail trace --to ADDRESS"
+            );
+        }
+    } else if listed == limit {
         eprintln!("There may be more. To see it: --limit N, or --json for all");
     }
     Ok(())
+}
+
+fn describes_a_message(filter: &Filter) -> bool {
+    let options = [&filter.search, &filter.from, &filter.to, &filter.client];
+    options.iter().any(|it| it.is_some())
 }
 
 /// The error for a domain, an address, an id or a state that was typed without its option.
@@ -125,11 +142,11 @@ fn states(which: &ListMail) -> Vec<String> {
     states::words(&[states, finished].concat())
 }
 
-/// Of several recipients, it shows the first that contains `wanted`.
-fn as_row(mail: &Mail, wanted: &str) -> ListedMail {
+/// Of several recipients, it shows the first that is `wanted`.
+fn as_row(mail: &Mail, wanted: &AddressPattern) -> ListedMail {
     let now = Now(mail.now_ms);
     let all = &mail.recipients;
-    let shown = all.iter().find(|it| has_part(it, wanted)).or(all.first());
+    let shown = all.iter().find(|it| wanted.matches(it)).or(all.first());
     let mut to = shown.map_or_else(String::new, |it| output::plain(&to_unicode(it)));
     if all.len() > 1 {
         to = format!("{to} and {} more", all.len() - 1);
@@ -148,6 +165,8 @@ fn as_row(mail: &Mail, wanted: &str) -> ListedMail {
         tries: mail.attempts.max(mail.tries).to_string(),
         state: state_in_words(mail, now),
         reason: output::plain(&without_error_numbers(&last_reason(mail))),
+        subject: (mail.subject.as_deref())
+            .map(|it| output::cut(&output::plain(it), SUBJECT_CHARS_MAX)),
     }
 }
 
@@ -183,6 +202,8 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "domain": mail.domain,
         "from": mail.reverse_path,
         "to": mail.recipients,
+        "author": output::non_empty(&mail.author),
+        "subject": mail.subject,
         "bytes": mail.bytes,
         "received_at": output::rfc3339(mail.received_at_ms),
         "age_ms": mail.now_ms.saturating_sub(mail.received_at_ms),
@@ -261,7 +282,7 @@ mod tests {
             ("deleted", "deleted", "deleted"),
             ("notification", "notification", "notification"),
         ] {
-            assert_eq!(as_row(&mail(state), "").state, shown);
+            assert_eq!(as_row(&mail(state), &"".into()).state, shown);
             assert_eq!(as_json(&mail(state))["status"], status);
         }
     }

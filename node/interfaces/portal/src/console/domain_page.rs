@@ -6,26 +6,23 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use holdfast_cluster::{NodeReport, now};
+use holdfast_cluster::now;
 use holdfast_ledger::{KvError, KvRead, Outage, query};
+use holdfast_mail::Advised;
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::{Advised, Timestamp};
-use holdfast_operations::Error;
 use holdfast_operations::domains::explain::{REFUSED_MAX, Units};
-use holdfast_operations::domains::names;
 use holdfast_operations::domains::state::{self, Audience};
 use holdfast_operations::domains::summary::{Stage, Summary};
-use holdfast_operations::mail_search::{MailRow, Rights, Search, Walk};
+use holdfast_operations::mail_search::Search;
 use holdfast_operations::whereabouts;
-use holdfast_reports::trace::Case;
 use holdfast_reports::{domain as report, plain};
 
-use super::Console;
 use super::actions::{Action, Button};
 use super::markdown::Prose;
 use super::page::{Answer, Frame, Refusal, encoded, label, render};
 use super::session::SignedIn;
 use super::trace::{Row, with_common_cause};
+use super::{Console, domain_mail};
 use crate::domain_status::protection::Protection;
 use crate::domain_status::settings_table::{self, SettingRow};
 use crate::web::filters;
@@ -78,7 +75,11 @@ pub(super) async fn show(
     let name = domain.name.own_name().to_string();
     let rows = match domain.open.messages {
         0 => Vec::new(),
-        _ => open_mail(&console, &name).await?,
+        _ => {
+            let search = Search::open_for_operator();
+            let found = domain_mail::find(&console.cluster, &name, search, ROWS_MAX).await?;
+            found.rows
+        }
     };
     let cluster = console.cluster.clone();
     let page = console.cluster.read_long(move |view| {
@@ -152,64 +153,8 @@ fn actions(view: &dyn KvRead, domain: &Summary) -> Result<Vec<Action>, KvError> 
     let name = || record.name.clone();
     let mut actions = Vec::from_iter(Action::for_queue(view, &record.name)?);
     let is_paused = matches!(actions[..], [Action::EndPause(_)]);
+    actions.extend(Action::for_refused_mail(view, &record.name)?);
     actions.push(Action::Check(name()));
     actions.extend((!is_paused).then(|| Action::Pause(name())));
     Ok(actions)
-}
-
-async fn open_mail(console: &Console, domain: &str) -> Result<Vec<Row>, Error> {
-    let cluster = &console.cluster;
-    let mut walk = Walk::new(
-        Search::open_for_operator(),
-        Some(names::parse(cluster, domain)?),
-    );
-    let mut mail = Vec::new();
-    while mail.len() < ROWS_MAX
-        && let Some(page) = walk.next_in(cluster, ROWS_MAX - mail.len()).await?
-    {
-        mail.extend(page);
-    }
-    let (now, reports) = (cluster.time(), cluster.reports_with_tries().await);
-    let read = cluster.read_long(move |view| {
-        let mut rows = Vec::new();
-        for row in &mail {
-            rows.extend(Row::all_of(
-                view,
-                &case(view, row, &reports, now)?,
-                "",
-                now,
-            )?);
-        }
-        rows.truncate(ROWS_MAX);
-        Ok(rows)
-    });
-    Ok(read.await?)
-}
-
-/// The message of a row, with only the row's recipients.
-fn case(
-    view: &dyn KvRead,
-    row: &MailRow,
-    reports: &[NodeReport],
-    now: Timestamp,
-) -> Result<Case, KvError> {
-    let mut recipients = row.whereabouts(view, now)?;
-    if row.queue_entry().is_none() {
-        let notification = whereabouts::locate(view, &Rights::operator(), row.id, now)?;
-        recipients.extend(notification.into_iter().flat_map(|it| it.recipients));
-    }
-    let mut message = whereabouts::Message {
-        id: row.id,
-        sender: row.sender.clone(),
-        received_at: row.received_at,
-        bytes: row.bytes,
-        recipients,
-    };
-    message.add_attempts(reports);
-    let mut case = Case {
-        id: Some(row.id),
-        ..Case::default()
-    };
-    case.add_state(message);
-    Ok(case)
 }

@@ -7,8 +7,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use holdfast_ledger::query::{self, EnvelopeHead};
-use holdfast_ledger::{KvError, KvRead, Metered, Seq};
+use holdfast_ledger::{KvError, KvRead, Metered, Seq, query};
 use holdfast_mail::{Domain, MessageId};
 
 use super::{LOOKED_AT_MAX, MailFilter, MailPage, Search, State};
@@ -63,7 +62,7 @@ impl Scan {
     ) -> Result<(Progress, u64), KvError> {
         let (heads, next) = query::envelope_heads(view, self.after, LOOKED_AT_MAX)?;
         self.looked_at += heads.len() as u64;
-        for head in heads.iter().filter(|head| fits(filter, head)) {
+        for head in heads.iter().filter(|head| filter.may_fit(head)) {
             self.fitting += 1;
             if self.fitting > FITTING_MAX {
                 return Ok((Progress::GivenUp, 0));
@@ -82,11 +81,6 @@ impl Scan {
             None => (Progress::Done(self.candidates), looked_at),
         })
     }
-}
-
-fn fits(filter: &MailFilter, head: &EnvelopeHead) -> bool {
-    let recipients = head.recipients.iter().map(String::as_str);
-    filter.fits_envelope(&head.reverse_path, head.received_at, head.len, recipients)
 }
 
 impl Candidates {

@@ -1,22 +1,33 @@
-//! Selects mail by its state and its envelope.
+//! Selects mail by its state, its envelope and its description. Lists and actions select alike.
 
-use holdfast_ledger::{Ended, State};
-use holdfast_mail::address::{has_part, is_same_address};
-use holdfast_mail::{Address, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::{MailRow, Stage};
+use holdfast_ledger::query::{self, EnvelopeHead};
+use holdfast_ledger::{Ended, KvError, KvRead, State};
+use holdfast_mail::address::has_part;
+use holdfast_mail::typed::AddressPattern;
+use holdfast_mail::{Domain, Network, Timestamp};
+
+use super::words::Text;
+use super::{MailDescription, MailRow, Stage};
 
 /// An empty text, `None` and zero are no condition.
 #[derive(Clone, Debug, Default)]
 pub struct MailFilter {
     /// Empty: the open states. Finished mail is listed only on request.
     pub states: Vec<State>,
-    /// Part of the reverse-path, case-insensitive.
-    pub from: String,
-    /// Part of a recipient's address, case-insensitive.
-    pub to: String,
-    /// A complete address in `from` or `to` matches only that address. Each action sets this.
-    pub is_exact: bool,
+    /// The reverse-path.
+    pub from: AddressPattern,
+    /// A recipient of the envelope.
+    pub to: AddressPattern,
+    pub description: MailDescription,
+    /// The operator who searches may see subjects. [`super::Search::for_operator`] reads this.
+    pub with_subject: bool,
+    /// The client's address is in this network. Finished mail has an address only while its content is kept.
+    pub client: Option<Network>,
+    /// The mail is for one of these domains.
+    pub domains: Option<Arc<BTreeSet<Domain>>>,
     pub received_before: Option<Timestamp>,
     pub received_after: Option<Timestamp>,
     /// A size in bytes.
@@ -47,6 +58,15 @@ pub fn parse_state(word: &str) -> Result<State, String> {
     })
 }
 
+/// Whether the address matches. A domain includes its subdomains, except those that the cluster has as domains.
+pub fn address_fits(
+    view: &dyn KvRead,
+    pattern: &AddressPattern,
+    address: &str,
+) -> Result<bool, KvError> {
+    pattern.matches_unless(address, |name| Ok(query::domain(view, name)?.is_some()))
+}
+
 impl MailFilter {
     pub fn in_states(states: impl IntoIterator<Item = State>) -> Self {
         Self {
@@ -73,20 +93,42 @@ impl MailFilter {
     pub(super) fn has_envelope_condition(&self) -> bool {
         !self.from.is_empty()
             || !self.to.is_empty()
+            || !self.description.is_empty()
+            || self.client.is_some()
             || self.received_before.or(self.received_after).is_some()
             || self.larger_than > 0
             || self.smaller_than.is_some()
     }
 
-    pub(crate) fn fits(&self, row: &MailRow) -> bool {
+    pub(super) fn has_domain(&self, domain: &Domain) -> bool {
+        self.domains.as_ref().is_none_or(|it| it.contains(domain))
+    }
+
+    pub(super) fn fits(&self, view: &dyn KvRead, row: &MailRow) -> Result<bool, KvError> {
         let fits_stage = match &row.stage {
             Stage::Open(entry) => has(&entry.last_reply, &self.reply),
             Stage::Notification(report) => has(&report.last_reply, &self.reply),
             Stage::Finished { .. } => row.fates().any(|to| self.fits_fate(to)),
         };
-        fits_stage
+        Ok(fits_stage
             && self.selected_states().contains(&row.state)
-            && self.fits_envelope(&row.sender, row.received_at, row.bytes, row.addresses())
+            && self.has_domain(&row.domain)
+            && self.fits_time_and_size(row.received_at, row.bytes)
+            && address_fits(view, &self.from, &row.sender)?
+            && self.has_recipient(view, row)?
+            && self.description.fits(row.id, || row.text())
+            && self.has_client(view, row)?)
+    }
+
+    /// If this returns false, no row of the message fits.
+    pub(super) fn may_fit(&self, head: &EnvelopeHead) -> bool {
+        let recipients = || head.recipients.iter().map(String::as_str);
+        let addresses = recipients().chain([head.reverse_path.as_str()]);
+        self.fits_time_and_size(head.received_at, head.len)
+            && self.from.matches(&head.reverse_path)
+            && recipients().any(|address| self.names_recipient(address))
+            && self.client.is_none_or(|it| is_in(it, &head.client))
+            && (self.description).fits(head.id, || Text::new(head.summary.as_deref(), addresses))
     }
 
     fn fits_fate(&self, to: &Ended) -> bool {
@@ -96,40 +138,37 @@ impl MailFilter {
             && has(&to.reply, &self.reply)
     }
 
-    pub(super) fn fits_envelope<'a>(
-        &self,
-        from: &str,
-        at: Timestamp,
-        bytes: u64,
-        mut recipients: impl Iterator<Item = &'a str>,
-    ) -> bool {
-        self.matches(from, &self.from)
-            && recipients.any(|address| self.names_recipient(address))
-            && self.received_before.is_none_or(|before| at < before)
+    fn fits_time_and_size(&self, at: Timestamp, bytes: u64) -> bool {
+        self.received_before.is_none_or(|before| at < before)
             && self.received_after.is_none_or(|after| at >= after)
             && bytes >= self.larger_than
             && self.smaller_than.is_none_or(|most| bytes < most)
     }
 
-    pub(crate) fn names_recipient(&self, address: &str) -> bool {
-        self.matches(address, &self.to)
+    fn has_recipient(&self, view: &dyn KvRead, row: &MailRow) -> Result<bool, KvError> {
+        for address in row.addresses() {
+            if address_fits(view, &self.to, address)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    fn matches(&self, address: &str, pattern: &str) -> bool {
-        if !has(address, pattern) {
-            return false;
-        }
-        let complete = self
-            .is_exact
-            .then(|| Address::parse(pattern, true).ok())
-            .flatten();
-        match complete.as_ref().and_then(Address::domain) {
-            None => true,
-            Some(domain) if domain.as_str().contains('.') => is_same_address(address, pattern),
-            // `root@localhost` is complete, and `ann@example` is a beginning. Neither means a longer name.
-            Some(_) => address.to_lowercase().starts_with(&pattern.to_lowercase()),
-        }
+    fn has_client(&self, view: &dyn KvRead, row: &MailRow) -> Result<bool, KvError> {
+        let Some(network) = self.client else {
+            return Ok(true);
+        };
+        Ok(query::envelope(view, row.id)?.is_some_and(|it| is_in(network, &it.client)))
     }
+
+    pub(crate) fn names_recipient(&self, address: &str) -> bool {
+        self.to.matches(address)
+    }
+}
+
+/// Mail that a node has written has no client.
+fn is_in(network: Network, client: &str) -> bool {
+    client.parse().is_ok_and(|it| network.contains(it))
 }
 
 fn has(text: &str, part: &str) -> bool {

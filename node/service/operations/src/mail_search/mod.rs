@@ -3,7 +3,8 @@
 //! | file | |
 //! |---|---|
 //! | `row.rs`, `rights.rs` | one line of a list, and what a reader may see of it |
-//! | `filter.rs`, `words.rs` | conditions on state and envelope; the words that a person types |
+//! | `filter.rs` | the conditions of a search |
+//! | `description.rs`, `words.rs` | the words or the Message-ID that a person types |
 //! | `pager.rs` | the pages of one domain's list, read by `oldest.rs` or `newest.rs` |
 //! | `walk.rs` | the pages of all domains |
 //! | `index.rs`, `candidates.rs` | shortcuts for a search of much mail |
@@ -13,6 +14,9 @@
 //! of sent mail apply their rights in the portal. `../whereabouts/` says why a message waits.
 
 mod candidates;
+mod description;
+#[cfg(test)]
+mod description_tests;
 mod filter;
 mod index;
 mod newest;
@@ -36,14 +40,14 @@ use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{Finished, KvError, KvRead, Seq};
 use holdfast_mail::{Domain, Envelope, MessageId};
 
-pub use filter::{MailFilter, all_states, parse_state};
+pub use description::MailDescription;
+pub use filter::{MailFilter, address_fits, all_states, parse_state};
 pub use index::{expire_index, prepare_index};
 pub use pager::{MailPage, Order};
 pub use rights::Rights;
 pub use row::{MailRow, RowRecipient, Stage};
 pub use tally::{Tally, domains_with_missed_mail, tally};
 pub use walk::Walk;
-use words::Words;
 
 /// Rows that are read at a time.
 const BATCH_ROWS: usize = 256;
@@ -55,7 +59,6 @@ const LOOKED_AT_MAX: usize = 8 * BATCH_ROWS;
 pub struct Search {
     rights: Rights,
     filter: MailFilter,
-    words: Words,
 }
 
 /// The domain that lists the finished mail for this name: the parent of a host, or else the domain itself.
@@ -65,11 +68,17 @@ pub fn list_owner(view: &dyn KvRead, name: &Domain) -> Result<Domain, KvError> {
 
 impl Search {
     pub fn new(rights: Rights, filter: MailFilter) -> Self {
-        Self {
-            rights,
-            filter,
-            words: Words::default(),
-        }
+        Self { rights, filter }
+    }
+
+    /// Finds mail in all domains, with the rights of the operator who has made the filter.
+    pub fn for_operator(filter: MailFilter) -> Self {
+        let rights = if filter.with_subject {
+            Rights::admin()
+        } else {
+            Rights::operator()
+        };
+        Self::new(rights, filter)
     }
 
     /// Finds all that the reader may see, open or finished.
@@ -84,11 +93,9 @@ impl Search {
 
     /// Each typed word must be in From, To, Subject or an address of the row.
     #[must_use]
-    pub fn with_words(self, typed: &str) -> Self {
-        Self {
-            words: Words::new(typed),
-            ..self
-        }
+    pub fn with_words(mut self, typed: &str) -> Self {
+        self.filter.description = MailDescription::of_customer(typed);
+        self
     }
 
     /// The rows of one message. The open ones come first, by domain.
@@ -172,12 +179,9 @@ impl Search {
 
     /// Every row passes here: the rights first, and then the conditions.
     fn admit(&self, view: &dyn KvRead, row: MailRow) -> Result<Option<MailRow>, KvError> {
-        let row = self.rights.apply(view, row)?;
-        Ok(row.filter(|row| self.filter.fits(row) && self.has_words(row)))
-    }
-
-    /// A row whose summary is not read yet matches any words.
-    fn has_words(&self, row: &MailRow) -> bool {
-        self.words.is_empty() || self.words.are_in(&row.text())
+        match self.rights.apply(view, row)? {
+            Some(row) if self.filter.fits(view, &row)? => Ok(Some(row)),
+            _ => Ok(None),
+        }
     }
 }

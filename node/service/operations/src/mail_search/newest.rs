@@ -28,7 +28,8 @@ impl Search {
         };
         // With a direct route, mail for the domain's hosts joins the finished list at old positions, which a cached
         // block would skip.
-        let is_selective = (!self.words.is_empty() || self.rights.only_inbox().is_some())
+        let is_selective = (!self.filter.description.is_empty()
+            || self.rights.only_inbox().is_some())
             && !query::route(view, domain)?.direct;
         let block = is_selective
             .then(|| index.block(view, domain, newest))
@@ -54,7 +55,7 @@ impl Search {
     fn may_match(&self, entry: &Entry) -> bool {
         let inbox = self.rights.only_inbox();
         inbox.is_none_or(|it| it.names().any(|name| entry.may_be_for(name)))
-            && entry.may_have(&self.words)
+            && entry.may_have(&self.filter.description.words)
     }
 }
 

@@ -85,7 +85,7 @@ impl Search {
     ) -> Result<(), KvError> {
         for mut row in part.rows {
             // With no time left for its header, a row could be passed over although it has the words.
-            if !self.words.is_empty()
+            if !self.filter.description.is_empty()
                 && Instant::now() >= until
                 && page.next.is_some_and(|seq| seq != row.seq)
             {
@@ -93,7 +93,7 @@ impl Search {
             }
             page.next = Some(row.seq);
             row.read_summary(cluster, until).await?;
-            if self.has_words(&row) {
+            if self.filter.description.fits(row.id, || row.text()) {
                 page.rows.push(row);
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::inbox::Inbox;
-use holdfast_ledger::{KvError, KvRead, Refusal, Seq, State, query};
+use holdfast_ledger::{KvError, KvRead, Refusal, Role, Seq, State, query};
 use holdfast_mail::{Address, Domain, Envelope, MessageId};
 
 use super::MailRow;
@@ -23,7 +23,9 @@ pub struct Rights(Reader);
 
 #[derive(Clone, Debug)]
 enum Reader {
-    Operator,
+    Operator {
+        sees_subjects: bool,
+    },
     Account {
         domain: Domain,
         /// Blind copies are hidden in the mail that these domains have sent. `None`: the account may read, or could
@@ -37,9 +39,23 @@ enum Reader {
 }
 
 impl Rights {
-    /// The envelopes of all domains, and no header.
+    /// The envelopes of all domains, with From and To but without Subject.
     pub fn operator() -> Self {
-        Self(Reader::Operator)
+        Self(Reader::Operator {
+            sees_subjects: false,
+        })
+    }
+
+    /// What an operator sees, and the subjects.
+    pub(super) fn admin() -> Self {
+        Self(Reader::Operator {
+            sees_subjects: true,
+        })
+    }
+
+    /// Whether an operator with this role sees subjects, and finds mail by them.
+    pub fn shows_subjects_to(role: Role) -> bool {
+        role >= Role::Admin
     }
 
     /// The recipients in one domain. The caller has checked that the account has the domain.
@@ -74,7 +90,7 @@ impl Rights {
     /// Whether the reader sees the blind copies of the mail that its company has sent.
     pub fn shows_blind_copies(&self) -> bool {
         match &self.0 {
-            Reader::Operator => true,
+            Reader::Operator { .. } => true,
             Reader::Account { own_senders, .. } => own_senders.is_none(),
             Reader::Inbox { .. } => false,
         }
@@ -88,7 +104,7 @@ impl Rights {
         seq: Seq,
     ) -> Result<Option<BTreeSet<u32>>, KvError> {
         Ok(match &self.0 {
-            Reader::Operator => None,
+            Reader::Operator { .. } => None,
             Reader::Account {
                 domain,
                 own_senders,
@@ -138,13 +154,13 @@ impl Rights {
     pub(super) fn only_inbox(&self) -> Option<&Inbox> {
         match &self.0 {
             Reader::Inbox { inbox, .. } => Some(inbox),
-            Reader::Operator | Reader::Account { .. } => None,
+            Reader::Operator { .. } | Reader::Account { .. } => None,
         }
     }
 
     pub(super) fn has_domain(&self, name: &Domain) -> bool {
         match &self.0 {
-            Reader::Operator => true,
+            Reader::Operator { .. } => true,
             Reader::Account { domain, .. } | Reader::Inbox { domain, .. } => domain == name,
         }
     }
@@ -159,7 +175,13 @@ impl Rights {
             return Ok(None);
         }
         match &self.0 {
-            Reader::Operator => row.summary = Some(Box::default()),
+            Reader::Operator { sees_subjects } => {
+                // Without a summary, the row would match any words, and an action would change it.
+                let summary = row.summary.get_or_insert_default();
+                if !sees_subjects {
+                    summary.subject.clear();
+                }
+            }
             Reader::Account { own_senders, .. } => {
                 hide_blind_copies(view, own_senders.as_deref().unwrap_or_default(), &mut row)?;
             }

@@ -198,7 +198,7 @@ impl MailRow {
         end.filter(|_| matches!(self.state, State::Queued | State::Refused))
     }
 
-    /// From, To and Subject. They are empty if they could not be read, and for operators.
+    /// From, To and Subject. They are empty if they could not be read, or the reader may not see them.
     pub fn summary(&self) -> &Summary {
         static UNKNOWN: Summary = Summary {
             from_name: String::new(),

@@ -129,11 +129,11 @@ fn only_what_is_wanted_is_shown() {
     expect(MailFilter { states, ..any() }, &|n| n % 10 == 3);
     let states = vec![State::Deleted, State::Queued];
     expect(MailFilter { states, ..any() }, &|n| n % 10 != 3);
-    let from = "from77".to_owned();
+    let from = "from77".into();
     expect(MailFilter { from, ..any() }, &|n| {
         n.to_string().starts_with("77")
     });
-    let to = "TO1@".to_owned();
+    let to = "TO1@".into();
     expect(MailFilter { to, ..any() }, &|n| n % 2 == 1);
     let larger_than = 700;
     expect(
@@ -230,6 +230,7 @@ fn what_a_reader_may_not_see_neither_shows_nor_matches() {
     let inbox = Rights::inbox(&domain(), &Inbox::new("joe", Vec::new()));
     for (rights, visible) in [
         (Rights::operator(), "joe@ kim@ lee@ busy"),
+        (Rights::admin(), "joe@ kim@ lee@ Offer busy"),
         (Rights::reading_account(&domain()), "joe@ kim@ Offer busy"),
         (inbox, "joe@ Offer"),
     ] {
@@ -242,7 +243,7 @@ fn what_a_reader_may_not_see_neither_shows_nor_matches() {
                 "{part}: {shown}"
             );
             let to = MailFilter {
-                to: part.to_owned(),
+                to: part.into(),
                 ..MailFilter::default()
             };
             let reply = MailFilter {

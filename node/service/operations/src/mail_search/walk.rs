@@ -150,6 +150,10 @@ impl Walk {
                 self.next(view, limit)
             }
             Cursor::Scanning(scan) => self.scan(view, scan).map(|()| Some(Vec::new())),
+            Cursor::In(domain, _) if !self.search.filter.has_domain(&domain) => {
+                self.cursor = self.cursor_after(domain);
+                Ok(Some(Vec::new()))
+            }
             Cursor::In(domain, after) => {
                 let found = match &self.candidates {
                     Some(candidates) => {
@@ -225,6 +229,7 @@ impl Walk {
             .states
             .iter()
             .any(|it| it.messages(&counts) > 0)
+            && self.search.filter.has_domain(&domain)
             && (counts.missed > 0 || !self.search.filter.only_missed);
         let mut page = if may_have_some {
             self.search.oldest_finished(view, &domain, after, limit)?
@@ -357,7 +362,7 @@ mod tests {
             let name = |number| format!("d{}.example", number % domains);
             (0..domains).for_each(|number| state.add(&name(number)));
             (0..MESSAGES).for_each(|number| state.accept(&name(number)));
-            let from = "nobody".to_owned();
+            let from = "nobody".into();
             let filter = MailFilter {
                 from,
                 ..MailFilter::default()
@@ -419,7 +424,7 @@ mod tests {
             ("user1", vec![State::OnHold], None, false),
         ] {
             let filter = MailFilter {
-                to: to.to_owned(),
+                to: to.into(),
                 states,
                 ..MailFilter::default()
             };

@@ -3,14 +3,22 @@
 use holdfast_ledger::customers::inbox::CATCH_ALL;
 use holdfast_mail::Summary;
 use holdfast_mail::address::to_unicode;
+use holdfast_mail::typed::{AddressPattern, without_field_name, without_mailto};
 use holdfast_message::search::{lines, without_accents};
 
-/// Words of one search. More are ignored, which only finds more.
+/// Words of a customer's search. More are ignored, which only finds more.
 const WORDS_MAX: usize = 12;
 
 /// Each word must be somewhere in the text, in any order, in any case, and with or without accents.
 #[derive(Clone, Debug, Default)]
-pub struct Words(Vec<String>);
+pub struct Words(Vec<Word>);
+
+#[derive(Clone, Debug)]
+struct Word {
+    text: String,
+    /// Set if the word is an address or a domain. It then matches no address that only contains it.
+    address: Option<AddressPattern>,
+}
 
 /// The searchable text of a message, in lower case and without accents.
 pub struct Text {
@@ -20,19 +28,56 @@ pub struct Text {
     envelope: Box<str>,
 }
 
-/// People paste `"Lee, Kim" <kim@example.org>`.
+/// People paste `To: "Lee, Kim" <kim@example.org>`.
 pub fn split(typed: &str) -> impl Iterator<Item = &str> {
-    let words = typed.split(|c: char| c.is_whitespace() || "\"<>,;".contains(c));
-    words.filter(|word| !word.is_empty()).take(WORDS_MAX)
+    split_all(typed).take(WORDS_MAX)
+}
+
+fn split_all(typed: &str) -> impl Iterator<Item = &str> {
+    let words = without_field_name(typed).split(is_separator);
+    words.map(without_mailto).filter(|word| !word.is_empty())
+}
+
+fn is_separator(c: char) -> bool {
+    c.is_whitespace() || "\"<>,;".contains(c)
+}
+
+impl Word {
+    fn new(typed: &str) -> Self {
+        let text = without_accents(&to_unicode(&typed.to_lowercase())).into_owned();
+        let address = Some(AddressPattern::new(&text));
+        // An address literal is split at its brackets, and is found as plain text.
+        let address = address.filter(|it| it.names_a_domain() && !text.contains('['));
+        Self { text, address }
+    }
+
+    fn is_in(&self, text: &str) -> bool {
+        let Some(address) = &self.address else {
+            return text.contains(&self.text);
+        };
+        // A subject can have an address in brackets, or at the end of a sentence.
+        let is_match = |token: &str| {
+            if token.contains('@') {
+                address.matches(token.trim_matches(['\'', '.', '!', '?']))
+            } else {
+                token.contains(&self.text)
+            }
+        };
+        let mut tokens = text.split(|c| is_separator(c) || "()[]:".contains(c));
+        text.contains(self.text.trim_matches(['@', '.'])) && tokens.any(is_match)
+    }
 }
 
 impl Words {
     pub fn new(typed: &str) -> Self {
-        Self(
-            split(typed)
-                .map(|word| without_accents(&to_unicode(&word.to_lowercase())).into_owned())
-                .collect(),
-        )
+        Self(split(typed).map(Word::new).collect())
+    }
+
+    /// Ignores no word, so that an action changes no more mail than was described.
+    pub(super) fn all(typed: &str) -> Self {
+        let words = split_all(typed).map(Word::new);
+        // A word that has only accents would match every text.
+        Self(words.filter(|word| !word.text.is_empty()).collect())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -42,8 +87,8 @@ impl Words {
     /// The words that are not in From, To or Subject. A decoder can look for them in the content.
     pub fn missing_in(&self, summary: &Summary) -> Vec<String> {
         let header = lines(summary.texts());
-        let missing = self.0.iter().filter(|word| !header.contains(word.as_str()));
-        missing.cloned().collect()
+        let missing = self.0.iter().filter(|word| !word.is_in(&header));
+        missing.map(|word| word.text.clone()).collect()
     }
 
     /// Whether `text` has all words. A message without a summary always matches, because its header is unknown.
@@ -51,7 +96,7 @@ impl Words {
         let Some(header) = &text.header else {
             return true;
         };
-        let has = |word: &String| header.contains(word) || text.envelope.contains(word);
+        let has = |word: &Word| word.is_in(header) || word.is_in(&text.envelope);
         self.0.iter().all(has)
     }
 }
@@ -105,6 +150,14 @@ mod tests {
             ("shipyard invoice", false),
             ("shipyardorders", false),
             ("boss@", true),
+            ("From: Riverside <orders@m\u{fc}ller.example>", true),
+            ("Subject: Angebot", true),
+            ("mailto:kim@example.org?subject=Hi", true),
+            ("@example.org", true),
+            ("example.org", true),
+            ("@example.or", false),
+            ("ample.org", false),
+            ("im@example.org", false),
         ] {
             assert_eq!(Words::new(typed).are_in(&text), is_found, "{typed}");
         }

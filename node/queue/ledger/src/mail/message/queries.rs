@@ -50,6 +50,8 @@ pub struct EnvelopeHead {
     pub recipients: Vec<String>,
     pub len: u64,
     pub received_at: Timestamp,
+    pub client: String,
+    pub summary: Option<Box<Summary>>,
 }
 
 /// Some fields of a `MessageRow`, its `Envelope` and a `Recipient`. Decoding them skips the others.
@@ -71,6 +73,10 @@ struct HeadOfEnvelope {
     body_len: u64,
     #[prost(uint64, tag = "6")]
     received_at_ms: u64,
+    #[prost(string, tag = "12")]
+    client: String,
+    #[prost(message, optional, tag = "15")]
+    summary: Option<proto::Summary>,
 }
 
 #[derive(prost::Message)]
@@ -100,6 +106,8 @@ pub fn envelope_heads(
                 recipients: recipients.map(|to| to.address).collect(),
                 len: envelope.body_len,
                 received_at: Timestamp(envelope.received_at_ms),
+                client: envelope.client,
+                summary: envelope.summary.map(wire::summary_from),
             });
         }
     }

@@ -1,0 +1,67 @@
+//! A message as a person describes it: by words of its header and envelope, or by its Message-ID.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use holdfast_mail::MessageId;
+use holdfast_mail::typed::{bare, message_id_line};
+
+use super::words::{Text, Words};
+use crate::Error;
+
+/// The default describes every message.
+#[derive(Clone, Debug, Default)]
+pub struct MailDescription {
+    pub(super) words: Words,
+    /// The messages with the typed Message-ID. The ledger has no Message-IDs, so these come from the nodes' histories.
+    identified: Arc<BTreeSet<MessageId>>,
+    is_only_message_id: bool,
+}
+
+impl MailDescription {
+    /// What a customer has typed. Without a word, it describes every message.
+    pub(super) fn of_customer(typed: &str) -> Self {
+        Self {
+            words: Words::new(typed),
+            ..Self::default()
+        }
+    }
+
+    /// What an operator has typed, and the messages that have its [`Self::message_id`].
+    ///
+    /// # Errors
+    /// The text has no word. An action would then change all mail.
+    pub fn of_operator(typed: &str, identified: BTreeSet<MessageId>) -> Result<Self, Error> {
+        let words = Words::all(typed);
+        if words.is_empty() {
+            return Err(Error::wrong(format!("{typed:?} has no word to search for")));
+        }
+        Ok(Self {
+            words,
+            identified: Arc::new(identified),
+            is_only_message_id: message_id_line(typed).is_some(),
+        })
+    }
+
+    /// The Message-ID that the text may be. `<a@b>` can also be an address, so it finds both.
+    pub fn message_id(typed: &str) -> Option<&str> {
+        let (id, typed) = (bare(typed), typed.trim());
+        let inside = typed.strip_prefix('<').and_then(|it| it.strip_suffix('>'));
+        message_id_line(typed).or_else(|| inside.filter(|it| *it == id))
+    }
+
+    /// Whether it looks for words, and not only for a Message-ID.
+    pub fn has_words(&self) -> bool {
+        !self.words.is_empty() && !self.is_only_message_id
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.words.is_empty()
+    }
+
+    pub(super) fn fits(&self, id: MessageId, text: impl FnOnce() -> Text) -> bool {
+        self.is_empty()
+            || self.identified.contains(&id)
+            || self.has_words() && self.words.are_in(&text())
+    }
+}
