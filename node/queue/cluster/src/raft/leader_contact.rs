@@ -19,6 +19,8 @@ struct Contact {
     arrived: BTreeMap<u64, Instant>,
     /// When openraft last accepted entries or a heartbeat.
     accepted: Option<Instant>,
+    /// Until then, what arrives is from a leader that has stepped down.
+    ended_until: Option<Instant>,
     /// The highest index that a leader has called committed.
     announced_commit: u64,
 }
@@ -41,12 +43,19 @@ impl LeaderContact {
 
     /// Records that openraft has accepted entries or a heartbeat.
     pub(crate) fn accepted(&self) {
-        self.0.lock().accepted = Some(Instant::now());
+        let mut contact = self.0.lock();
+        let now = Some(Instant::now());
+        if contact.ended_until <= now {
+            contact.accepted = now;
+        }
     }
 
-    /// Records that the leader steps down, and that its successor cannot reach this node.
-    pub(crate) fn end(&self) {
-        self.0.lock().accepted = None;
+    /// Records that the leader steps down, and that its successor cannot reach this node. Its last heartbeats come over
+    /// other connections, and may arrive up to `delay_max` later.
+    pub(crate) fn end(&self, delay_max: Duration) {
+        let mut contact = self.0.lock();
+        contact.accepted = None;
+        contact.ended_until = Some(Instant::now() + delay_max);
     }
 
     /// Whether openraft has accepted entries or a heartbeat within this time.
@@ -115,6 +124,19 @@ mod tests {
         contact.lost(1, SECOND).await;
         assert_eq!(begun.elapsed().as_secs(), 5);
         heartbeats.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_heartbeats_of_a_leader_that_has_stepped_down_show_no_quorum() {
+        let contact = LeaderContact::default();
+        contact.accepted();
+        contact.end(SECOND);
+        sleep(SECOND / 2).await;
+        contact.accepted();
+        assert!(!contact.is_younger_than(SECOND));
+        sleep(SECOND / 2).await;
+        contact.accepted();
+        assert!(contact.is_younger_than(SECOND));
     }
 
     #[tokio::test(start_paused = true)]

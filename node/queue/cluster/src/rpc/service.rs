@@ -303,7 +303,8 @@ impl wire::raft_server::Raft for Service {
         let outcome = match handled.map_err(broken)? {
             Ok(()) => {
                 if !Replica(self.replica.clone()).talks_with(NodeId(request.to_node)) {
-                    self.replica.leader_contact.end();
+                    let delay_max = self.replica.profile.heartbeat_gap_max();
+                    self.replica.leader_contact.end(delay_max);
                 }
                 Outcome::Accepted(true)
             }

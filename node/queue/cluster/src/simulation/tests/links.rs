@@ -231,6 +231,12 @@ fn the_node_between_two_others_is_no_spare() {
     play(&template(), ["...r.r", "...s.."]);
 }
 
+/// The leader hands over just before the senders come, to a node that cannot reach one of the others.
+#[test]
+fn a_node_that_a_late_transfer_leaves_out_takes_no_content() {
+    play(&template_of(5), ["s..s.....s.r..r....."]);
+}
+
 #[test]
 fn five_nodes_go_round_bad_links() {
     play(
