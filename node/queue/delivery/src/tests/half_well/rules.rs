@@ -82,6 +82,8 @@ pub(super) fn fit_hosts(world: &World, stage: &Stage) -> Vec<usize> {
 pub(super) struct Waits {
     /// In this run, a blocked node may find no other one.
     pub(super) may_need_probes: bool,
+    /// In this run, a round may wait so long for a host that is off.
+    pub(super) turn_ms: u64,
     /// Since when each host has been fit.
     fit_since: [Option<u64>; HOSTS],
     /// Since when each domain has waited without an arrival.
@@ -122,6 +124,7 @@ impl Waits {
         } else {
             WAIT_MAX
         };
+        let ms_max = ms_max + self.turn_ms;
         let (ms, domain) = self.longest.as_ref().filter(|(ms, _)| *ms > ms_max)?;
         Some(format!(
             "mail does not wait while a fit node could deliver it: that of {domain} waited {ms} ms"

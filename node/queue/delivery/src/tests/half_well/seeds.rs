@@ -1,10 +1,12 @@
 //! A seed chooses two hosts that become half well, what people order for their domains, and the other faults.
 //!
-//! The first host stays so until all mail has arrived, unless the others cannot deliver without it. With half of the
-//! seeds, the nodes know no phrase of any server.
+//! The first host stays so until all mail has arrived, unless the others cannot be expected to deliver without it. With
+//! half of the seeds, the nodes know no phrase of any server.
 
 use holdfast_cluster::WanProfile;
 use holdfast_cluster::simulation::stage::{Ailment, Stage};
+use holdfast_ledger::mail::round::TURN_TIME;
+use holdfast_ledger::query;
 use holdfast_mail::answer::NoPhrases;
 use holdfast_system::simulated::mix;
 
@@ -19,7 +21,7 @@ const BUSY_MS: u64 = 40_000;
 /// The time from one message to the next.
 const LETTER_EVERY: usize = 600;
 
-/// Every fault has ended so long after it began.
+/// Every fault has ended so long after it began, but a host whose disk has failed stays off.
 const FAULT_MS_MAX: u64 = 13_000;
 
 /// How long the last mail may take.
@@ -130,6 +132,19 @@ impl Scene {
         world(|it| it.servers.barriers[host] = barrier);
     }
 
+    /// Prints the lease and the queue of each domain whose mail has not arrived.
+    fn print_waiting_mail(&self) {
+        let replica = self.stage.replica(self.leader()).unwrap();
+        let view = replica.view();
+        println!("the hosts are {:?}", self.stage.nodes());
+        for domain in world(|it| Vec::from_iter(rules::waiting(it).into_iter().cloned())) {
+            println!("{domain}: {:?}", query::lease(&view, &domain).unwrap());
+            for entry in query::queued(&view, &domain, None, 10).unwrap() {
+                println!("  {entry:?}");
+            }
+        }
+    }
+
     fn happen(&mut self, event: Event) {
         if !matches!(event, Event::Message { .. }) {
             println!("     {:>6} ms {event:?}", now());
@@ -170,16 +185,30 @@ fn play(seed: u64) -> Vec<String> {
     world(|it| it.servers.answer_ms = [50, 2_000][(seed % 2) as usize]);
     scene.stage.strike_by_seed();
     let begun = now();
+    let mut was_barred = [false; HOSTS];
     for (at, event) in events(seed) {
+        if let Event::Trouble { host, trouble } = event {
+            was_barred[host] |= trouble.1.is_some();
+        }
         scene.pass((begun + at).saturating_sub(now()));
         scene.happen(event);
     }
     scene.pass((begun + BUSY_MS + FAULT_MS_MAX).saturating_sub(now()));
-    if world(|it| rules::fit_hosts(it, &scene.stage).is_empty()) {
+    // A message with which all running hosts have failed waits for the turn of the one that is off.
+    let mut running = (0..HOSTS).filter(|host| scene.stage.replica(*host).is_some());
+    let awaits_turn = running.all(|host| was_barred[host]);
+    if awaits_turn {
+        scene.waits.turn_ms = TURN_TIME.as_millis() as u64;
+    }
+    if awaits_turn || world(|it| rules::fit_hosts(it, &scene.stage).is_empty()) {
         (0..HOSTS).for_each(|host| scene.trouble(host, WELL));
     }
     let has_arrived = |_: &Stage| world(|it| rules::waiting(it).is_empty());
-    let is_drained = scene.until(DRAIN_MS_MAX, has_arrived).is_some();
+    let drain_ms = DRAIN_MS_MAX + scene.waits.turn_ms;
+    let is_drained = scene.until(drain_ms, has_arrived).is_some();
+    if !is_drained {
+        scene.print_waiting_mail();
+    }
     let arrived = world(|world| {
         let confirmed = world.orders.iter().filter_map(|order| order.confirmed_at);
         println!(
