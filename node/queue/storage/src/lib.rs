@@ -50,8 +50,8 @@ use holdfast_system::last_copy::REPLACE;
 use parking_lot::Mutex;
 
 pub use bodies::{
-    BodyMove, BodyStore, CHUNK_BYTES, Downgraded, End, MoveProgress, MoveStep, Reader, Sweep,
-    Writer,
+    BodyMove, BodyStore, CHUNK_BYTES, Downgraded, End, MoveObstacle, MoveProgress, MoveStep,
+    Reader, Sweep, Writer,
 };
 pub use disk_errors::Severity;
 pub use flusher::FlushTimes;

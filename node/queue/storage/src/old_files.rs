@@ -59,7 +59,8 @@ impl OldFiles {
     pub(crate) fn must_fit(&self, free: u64) -> io::Result<()> {
         let needed = 2 * self.0.iter().map(|(_, len)| len).sum::<u64>();
         if needed > free {
-            let text = format!("it needs {needed} free bytes on the disk, and has {free}");
+            let [needed, free] = [needed, free].map(holdfast_mail::readable::bytes);
+            let text = format!("it needs {needed} of free disk space, and has {free}");
             return Err(io::Error::new(io::ErrorKind::StorageFull, text));
         }
         Ok(())

@@ -83,10 +83,19 @@ fn message_store(status: &StatusReply) -> impl Iterator<Item = Check> {
     });
     let moving = status.bytes_to_move.map(|bytes| {
         let left = output::bytes(bytes);
-        let found = format!(
-            "the mail of an earlier release is being moved into segment files; {left} left"
-        );
-        Check::ok("store", found)
+        let Some(why) = &status.stuck_move else {
+            let found = format!(
+                "the mail of an earlier release is being moved into segment files; {left} left"
+            );
+            return Check::ok("store", found);
+        };
+        Check::warn(
+            "store",
+            format!(
+                "{left} of an earlier release's mail cannot be moved into segment files: {why}. Erasures wait for that"
+            ),
+            "free some disk space, or check the disk; `holdfast mail list --on-hold` has any damaged messages",
+        )
     });
     no_holes.into_iter().chain(moving)
 }
@@ -224,6 +233,18 @@ mod tests {
         assert!(both[0].found.contains("cannot punch holes"));
         assert_eq!(both[0].verdict, Verdict::Warn);
         assert_eq!(both[1].verdict, Verdict::Ok);
+    }
+
+    #[test]
+    fn a_move_that_is_stuck_gets_a_warning_with_its_cause() {
+        let status = StatusReply {
+            bytes_to_move: Some(5_000),
+            stuck_move: Some("too little disk space is free".into()),
+            ..StatusReply::default()
+        };
+        let checks = Vec::from_iter(message_store(&status));
+        assert_eq!(checks[0].verdict, Verdict::Warn);
+        assert!(checks[0].found.contains("too little disk space"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_mail::MessageId;
-use holdfast_storage::{BodyMove, MoveProgress};
+use holdfast_storage::{BodyMove, MoveObstacle, MoveProgress};
 use holdfast_system::blocking;
 use tokio::time::{Instant, sleep};
 
@@ -15,7 +15,7 @@ use super::{Bodies, scrub, unreadable_state};
 use crate::Replica;
 use crate::stores::DAMAGED_BODIES;
 
-/// The pause after a pass that has left bodies, or has failed. It doubles up to its limit.
+/// The pause after a pass that has left bodies. It doubles up to its limit while the move is stuck.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -35,7 +35,7 @@ pub(crate) async fn run(replica: Replica, data_dir: PathBuf) {
         if bodies.0.inventory.is_complete() {
             let aside = aside.clone();
             if let Err(error) = bodies.blocking(move |it| it.remove_unread(&aside)).await {
-                tracing::error!("cannot delete the bodies of an earlier release: {error}");
+                bodies.note_stuck_move(format!("their files cannot be deleted: {error}"));
                 sleep(PAUSE_MAX).await;
             }
         }
@@ -61,36 +61,40 @@ async fn move_all(replica: &Replica, mut body_move: BodyMove) {
         let (progress, rest) = match step.await {
             Ok(stepped) => stepped,
             Err(error) => {
-                tracing::error!("the move of old bodies has stopped until the next start: {error}");
+                bodies.note_stuck_move(format!("it has stopped until the next start: {error}"));
                 // A return would let the caller remove the old store, which still has bodies.
                 return std::future::pending().await;
             }
         };
         body_move = rest;
-        match progress {
+        let why = match progress {
             // The move takes at most half of the disk's time.
             Ok(MoveProgress::More) => {
                 sleep(began.elapsed()).await;
+                continue;
+            }
+            Ok(MoveProgress::Incomplete) => {
+                bodies.0.stuck_move.lock().take();
+                pause = PAUSE_MIN;
+                sleep(pause).await;
                 continue;
             }
             Ok(MoveProgress::Done) => {
                 bodies.note_missed_releases();
                 return tracing::info!("all bodies are in segment files");
             }
-            Ok(MoveProgress::Incomplete) => tracing::warn!(
-                bytes = bodies.store().old_bytes(),
-                "some bodies of an earlier release cannot be read, or too little disk space is free to move them; \
-                 trying again"
-            ),
+            Ok(MoveProgress::Stuck(MoveObstacle::NoRoom)) => {
+                "too little disk space is free".to_owned()
+            }
+            Ok(MoveProgress::Stuck(MoveObstacle::Unreadable)) => {
+                "some messages cannot be read, and no other node has sent a copy".to_owned()
+            }
             Err(error) if error.kind() == io::ErrorKind::InvalidData && has_peers(replica) => {
                 return fetch_the_rest(replica, &error).await;
             }
-            Err(error) => {
-                tracing::error!(
-                    "cannot move the bodies of an earlier release; trying again: {error}"
-                );
-            }
-        }
+            Err(error) => error.to_string(),
+        };
+        bodies.note_stuck_move(why);
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
@@ -106,6 +110,7 @@ async fn fetch_the_rest(replica: &Replica, damage: &io::Error) {
          other nodes. Check the disk"
     );
     replica.bodies().store().close_old();
+    replica.bodies().0.stuck_move.lock().take();
     while let Err(error) = scrub::check_after_start(replica).await {
         tracing::error!("cannot check which bodies this node has; trying again: {error}");
         sleep(PAUSE_MAX).await;
@@ -113,6 +118,18 @@ async fn fetch_the_rest(replica: &Replica, damage: &io::Error) {
 }
 
 impl Bodies {
+    /// Why the last pass of the move has moved nothing. `None`: the move goes on, or has ended.
+    pub fn stuck_move(&self) -> Option<String> {
+        self.store().old_bytes()?;
+        self.0.stuck_move.lock().clone()
+    }
+
+    fn note_stuck_move(&self, why: String) {
+        let bytes = self.store().old_bytes();
+        tracing::warn!(bytes, "cannot move the bodies of an earlier release: {why}");
+        *self.0.stuck_move.lock() = Some(why);
+    }
+
     fn replace_old(&self, id: MessageId, why: &io::Error) -> io::Result<()> {
         if is_unneeded(&self.0.state.view(), id).map_err(unreadable_state)? {
             return self.0.store.delete(&[id]);

@@ -107,6 +107,7 @@ struct Inner {
     released: Mutex<VecDeque<(Instant, MessageId)>>,
     /// Since when there may be bodies whose release this node has missed.
     missed_releases: Mutex<Option<Instant>>,
+    stuck_move: Mutex<Option<String>>,
     inventory: Arc<Inventory>,
     /// The messages that this leader has marked as damaged in entries that are not applied yet.
     decided: Mutex<BTreeSet<MessageId>>,
@@ -152,6 +153,7 @@ impl Bodies {
             timeouts: Mutex::default(),
             released: Mutex::default(),
             missed_releases: Mutex::new(Some(Instant::now())),
+            stuck_move: Mutex::default(),
             received: Arc::default(),
             inventory: Arc::default(),
             decided: Mutex::default(),

@@ -308,7 +308,7 @@ async fn delete_orphans(replica: &Replica) {
     let swept = holdfast_system::blocking(move || bodies.sweep_orphans(all_applied));
     match swept.await.flatten() {
         Ok(0) => {}
-        Ok(bodies) => tracing::info!(bodies, "abandoned bodies deleted"),
-        Err(error) => tracing::error!("cannot delete abandoned bodies: {error}"),
+        Ok(bodies) => tracing::info!(bodies, "deleted bodies that no message needs"),
+        Err(error) => tracing::error!("cannot delete the bodies that no message needs: {error}"),
     }
 }

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 use crate::flusher::Flusher;
 use crate::{Options, Store, StoreError, refuse_poisoned};
 use old::OldStore;
-pub use old::{BodyMove, Downgraded, MoveProgress, MoveStep};
+pub use old::{BodyMove, Downgraded, MoveObstacle, MoveProgress, MoveStep};
 pub use reader::Reader;
 use rows::{BodyRow, BodyRows, StoredRow};
 use segments::{Place, Segments};

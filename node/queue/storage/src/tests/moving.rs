@@ -4,7 +4,8 @@ use super::old_store::{
     OLD_BODIES, blob_files, expect_in_old_release, interleaved_old_data, old_data,
 };
 use super::*;
-use crate::MoveProgress::{Done, Incomplete, More};
+use crate::MoveObstacle::{NoRoom, Unreadable};
+use crate::MoveProgress::{Done, Incomplete, More, Stuck};
 
 #[test]
 fn reading_an_old_store_changes_nothing_for_the_earlier_release() {
@@ -55,7 +56,7 @@ fn a_crash_while_the_last_old_files_are_removed_leaves_the_rest_to_the_next_star
 #[test]
 fn the_move_takes_only_what_fits_and_needs_room_for_only_one_file() {
     let stores = Stores::open(old_data());
-    assert_eq!(stores.move_pass(0), (Incomplete, Vec::new()));
+    assert_eq!(stores.move_pass(0), (Stuck(NoRoom), Vec::new()));
     assert_eq!((stores.allocated(), blob_files(&stores.dir).len()), (0, 3));
     stores.expect_exactly(&OLD_BODIES);
 
@@ -89,11 +90,10 @@ fn a_blob_file_that_does_not_open_keeps_no_other_body_from_moving() {
     std::fs::remove_file(&first).unwrap();
     std::fs::create_dir(&first).unwrap();
     let stores = Stores::open(dir);
-    // The node deletes or fetches each body that a pass reports.
-    for hit in [3, 1] {
-        assert_eq!(stores.move_pass(u64::MAX), (Incomplete, vec![id(hit)]));
-        stores.delete(&[hit]);
-    }
+    // The third keeps the second file. Only the search finds the first, and does not wait for that file.
+    let hit = vec![id(1), id(3)];
+    assert_eq!(stores.move_pass(u64::MAX), (Incomplete, hit.clone()));
+    assert_eq!(stores.move_pass(u64::MAX), (Stuck(Unreadable), hit));
     assert_eq!(stores.bodies.ids(None, 9).unwrap(), [7, 6, 5, 4, 2].map(id));
 }
 

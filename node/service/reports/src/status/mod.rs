@@ -141,6 +141,7 @@ pub fn with_health<'a>(
             level: cluster.level(),
             cannot_punch_holes: !cluster.bodies().store().can_punch_holes(),
             bytes_to_move: cluster.bodies().store().old_bytes(),
+            stuck_move: cluster.bodies().stuck_move(),
             protection: survey.map(|survey| report::Protection {
                 unprotected: survey.unprotected,
                 lost: survey.lost,

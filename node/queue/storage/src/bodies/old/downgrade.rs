@@ -7,7 +7,7 @@
 use std::fs::File;
 use std::io;
 
-use holdfast_mail::{MessageId, mutant};
+use holdfast_mail::{MessageId, mutant, readable};
 use rocksdb::{DB, Direction, WriteBatch};
 
 use super::super::rows::{BodyRow, StoredRow};
@@ -108,7 +108,8 @@ impl BodyStore {
         }
         match free()? {
             free if free < needed => {
-                let text = format!("it needs {needed} free bytes on the disk, and has {free}");
+                let [needed, free] = [needed, free].map(readable::bytes);
+                let text = format!("it needs {needed} of free disk space, and has {free}");
                 Err(io::Error::new(io::ErrorKind::StorageFull, text))
             }
             _ => Ok(step),

@@ -23,7 +23,7 @@ use crate::durability_mark::{self, Mark};
 use crate::tuning::{block_cache, database_options, family_options};
 use crate::{StoreError, broken, not_opened, wal};
 pub use downgrade::Downgraded;
-pub use moving::{BodyMove, MoveProgress, MoveStep};
+pub use moving::{BodyMove, MoveObstacle, MoveProgress, MoveStep};
 
 /// The chunk number of the end row.
 const END: u32 = u32::MAX;

@@ -28,13 +28,29 @@ const SEARCH_PAGE: usize = 1024;
 /// A move that is under way. It works in passes over all files, until a pass leaves nothing.
 pub struct BodyMove {
     store: Arc<Inner>,
-    /// The blob files that this pass has yet to move. `None`: no pass has begun.
+    pass: MovePass,
+    /// A search has tried every body. The next one is only needed when no blob file keeps a body any more.
+    has_tried_all: bool,
+}
+
+#[derive(Default)]
+struct MovePass {
+    /// The blob files that are yet to be moved. `None`: the pass has not begun.
     files: Option<VecDeque<(PathBuf, u64)>>,
     /// The last id of the search.
     before: Option<MessageId>,
-    has_left_bodies: bool,
-    /// This pass has moved a part of a file's bodies. It moves no second part, because that frees nothing at once.
+    /// Why bodies were left.
+    obstacle: Option<MoveObstacle>,
+    has_moved_bodies: bool,
+    /// It has moved a part of a file's bodies. It moves no second part, because that frees nothing at once.
     has_moved_a_part: bool,
+}
+
+/// The later one counts if a pass meets both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MoveObstacle {
+    Unreadable,
+    NoRoom,
 }
 
 #[derive(Debug)]
@@ -47,8 +63,10 @@ pub struct MoveStep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveProgress {
     More,
-    /// A pass has left bodies that were unreadable, or did not fit. The next step begins another pass.
+    /// A pass has moved some bodies, and left others. The next step begins another pass.
     Incomplete,
+    /// A pass has moved no body, and left some. The next step begins another pass.
+    Stuck(MoveObstacle),
     /// The old store is gone.
     Done,
 }
@@ -58,10 +76,8 @@ impl BodyStore {
     pub fn begin_move(&self) -> Option<BodyMove> {
         self.0.old.db.read().is_some().then(|| BodyMove {
             store: self.0.inner.clone(),
-            files: None,
-            before: None,
-            has_left_bodies: false,
-            has_moved_a_part: false,
+            pass: MovePass::default(),
+            has_tried_all: false,
         })
     }
 }
@@ -75,8 +91,7 @@ impl BodyMove {
         let mut unreadable = Vec::new();
         let progress = self.advance(room, &mut unreadable);
         if progress.as_ref().ok() != Some(&MoveProgress::More) {
-            (self.files, self.before) = (None, None);
-            (self.has_left_bodies, self.has_moved_a_part) = (false, false);
+            self.pass = MovePass::default();
         }
         Ok(MoveStep {
             unreadable,
@@ -93,36 +108,48 @@ impl BodyMove {
             self.move_blob_file(&path, len, room, unreadable)?;
             return Ok(MoveProgress::More);
         }
-        // The search would move the bodies of the skipped files in an order that frees none of them.
-        if self.has_left_bodies && self.before.is_none() {
-            return Ok(MoveProgress::Incomplete);
+        if self.pass.before.is_some() || self.is_search_due() {
+            let has_row = |id| matches!(self.store.rows.get(id), Ok(Some(_)));
+            let page = self.store.old.ids(self.pass.before, SEARCH_PAGE, has_row)?;
+            if let Some(last) = page.last() {
+                self.pass.before = Some(*last);
+                self.move_bodies(page, room, unreadable)?;
+                return Ok(MoveProgress::More);
+            }
+            self.has_tried_all |= self.pass.obstacle != Some(MoveObstacle::NoRoom);
         }
-        let has_row = |id| matches!(self.store.rows.get(id), Ok(Some(_)));
-        let page = self.store.old.ids(self.before, SEARCH_PAGE, has_row)?;
-        if let Some(last) = page.last() {
-            self.before = Some(*last);
-            self.move_bodies(page, room, unreadable)?;
-            return Ok(MoveProgress::More);
+        match self.pass.obstacle {
+            Some(_) if self.pass.has_moved_bodies => Ok(MoveProgress::Incomplete),
+            Some(obstacle) => Ok(MoveProgress::Stuck(obstacle)),
+            None => {
+                self.store.old.remove_files()?;
+                self.store.ask_for_sweep();
+                Ok(MoveProgress::Done)
+            }
         }
-        if self.has_left_bodies {
-            return Ok(MoveProgress::Incomplete);
+    }
+
+    fn is_search_due(&self) -> bool {
+        match self.pass.obstacle {
+            None => true,
+            Some(MoveObstacle::Unreadable) => !self.has_tried_all,
+            // The search would move the bodies of the skipped files in an order that frees none of them.
+            Some(MoveObstacle::NoRoom) => false,
         }
-        self.store.old.remove_files()?;
-        self.store.ask_for_sweep();
-        Ok(MoveProgress::Done)
     }
 
     fn next_blob_file(&mut self) -> io::Result<Option<(PathBuf, u64)>> {
-        if self.files.is_none() {
+        if self.pass.files.is_none() {
             // A crash in a step has left chunks without rows, and the next step may need their space.
             if self.store.needs_sweep.swap(false, Ordering::Relaxed) {
-                self.store.sweep(Sweep::Space)?;
+                let swept = self.store.sweep(Sweep::Space);
+                swept.inspect_err(|_| self.store.ask_for_sweep())?;
             }
             let mut all = files(&self.store.old.dir)?;
             all.retain(|(path, _)| path.extension() == Some("blob".as_ref()));
-            self.files = Some(all.into());
+            self.pass.files = Some(all.into());
         }
-        Ok(self.files.as_mut().and_then(VecDeque::pop_front))
+        Ok(self.pass.files.as_mut().and_then(VecDeque::pop_front))
     }
 
     fn move_blob_file(
@@ -174,6 +201,7 @@ impl BodyMove {
         }
         let too_many = complete.split_off(self.count_that_fit(&complete, room));
         let mut left: BTreeSet<_> = too_many.into_iter().map(|(id, _)| id).collect();
+        let no_room = (!left.is_empty()).then_some(MoveObstacle::NoRoom);
         let mut copies = Vec::new();
         for (id, end) in complete {
             match self.copy(id, end)? {
@@ -189,7 +217,9 @@ impl BodyMove {
             store.rows.ledger.flush_now()?;
         }
         left.extend(unreadable.iter().map(|(id, _)| *id));
-        self.has_left_bodies |= !left.is_empty();
+        let damage = (!unreadable.is_empty()).then_some(MoveObstacle::Unreadable);
+        self.pass.obstacle = self.pass.obstacle.max(no_room).max(damage);
+        self.pass.has_moved_bodies |= !copies.is_empty();
         Ok(left)
     }
 
@@ -206,7 +236,7 @@ impl BodyMove {
             count /= 2;
         }
         let is_part = 0 < count && count < bodies.len();
-        if is_part && std::mem::replace(&mut self.has_moved_a_part, true) {
+        if is_part && std::mem::replace(&mut self.pass.has_moved_a_part, true) {
             return 0;
         }
         count
