@@ -29,7 +29,7 @@ n3.holdfast.test. A 192.0.2.3
 ";
 
 /// Every route that needs a session.
-const PAGES: [&str; 14] = [
+const PAGES: [&str; 15] = [
     "/",
     "/problems",
     "/nodes/n1",
@@ -37,6 +37,7 @@ const PAGES: [&str; 14] = [
     "/actions/drain?name=n2",
     "/domains",
     "/domains/example.test",
+    "/domains/example.test/mail?q=joe",
     "/trace?to=joe",
     "/drills",
     "/drills/start?kind=node-loss&duration=1m",

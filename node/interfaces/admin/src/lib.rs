@@ -22,6 +22,7 @@ pub mod members;
 mod notices;
 mod pages;
 mod plans;
+mod senders;
 mod service;
 mod settings;
 

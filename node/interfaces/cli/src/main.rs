@@ -10,6 +10,7 @@
 //! | `status/`, `events/`, `doctor/` | `status` and `top`; `events` and `notify`; `doctor` |
 //! | `domain/` | `domain …`; the keys of a file for `domain apply` are in `domain/file/entry.rs` |
 //! | `messages/` | `mail …` |
+//! | `senders.rs` | `sender …` |
 //! | `customers/` | `account`, `plan`, `usage`, `brand` |
 //! | `cluster/`, `node/`, `drill/` | `cluster` and `snapshot`; `node`, `serve` and `config`; `drill` |
 //! | `setup/` | `setup`: a new machine's file, its service, and its way into a cluster |
@@ -33,6 +34,7 @@ mod failure;
 mod messages;
 mod node;
 mod output;
+mod senders;
 mod setup;
 mod status;
 
@@ -107,6 +109,7 @@ async fn dispatch(global: &Global, command: Command, output: Output) -> Result<E
         Command::Node(command) => node::run(global, command, output).await,
         Command::Domain(command) => domain::run(global, command, output).await,
         Command::Mail(command) => messages::run(global, command, output).await,
+        Command::Sender(command) => senders::run(global, command, output).await,
         Command::Notify(asked) => notify::run(global, asked, output).await,
         Command::Account(command) => account::run(global, command, output).await,
         Command::Brand(asked) => brand::run(global, asked, output).await,

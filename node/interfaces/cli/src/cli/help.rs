@@ -11,7 +11,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "holdfast",
         &[
             ("See what happens", "status events top doctor audit"),
-            ("Domains and their mail", "domain mail notify"),
+            ("Domains and their mail", "domain mail sender notify"),
             ("Customers and bills", "account plan usage brand"),
             (
                 "Run the cluster",
@@ -54,7 +54,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "holdfast mail",
         &[
-            ("Every day", "list show trace deliver"),
+            ("Every day", "list show trace export deliver"),
             ("Stop mail", "hold release delete undelete"),
             ("Mail that the primary refused", "requeue bounce discard"),
             ("Finished mail", "redeliver dismiss purge"),

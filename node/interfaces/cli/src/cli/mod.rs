@@ -32,6 +32,7 @@ use crate::node::Node;
 use crate::node::config::Config;
 use crate::node::serve::Serve;
 use crate::output::Format;
+use crate::senders::Sender;
 use crate::setup::Setup;
 use crate::status::Status;
 
@@ -166,6 +167,9 @@ pub(crate) enum Command {
     /// List mail, trace a message, and deliver, hold, delete or bounce mail
     #[command(subcommand, after_help = crate::messages::UNDO)]
     Mail(Mail),
+    /// Block or allow senders, sender domains and client networks
+    #[command(subcommand)]
+    Sender(Sender),
     /// Notify mailboxes and webhooks of outages, and of mail at risk
     Notify(Notify),
     /// Manage customers' accounts for the portal, and their tokens

@@ -2,31 +2,35 @@
 
 mod decide;
 mod deliver;
+mod export;
 pub(crate) mod fates;
+mod filter;
 mod list;
 mod listing;
+mod running;
 mod show;
 mod states;
 mod trace;
 
-use clap::{Args, Subcommand};
-use holdfast_admin_proto::MailListRequest;
+use clap::Subcommand;
 use holdfast_mail::{Domain, MessageId};
-use holdfast_operations::domains::settings::parse_size;
 
 use crate::cli::Global;
-use crate::cli::values::{self, Past};
+use crate::cli::values::Past;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::status;
 use decide::{Decision, WhichFinished, WhichOpen, WhichQueued};
 use deliver::WhichDomains;
+use export::ExportMail;
+use filter::Filter;
 use list::ListMail;
 use trace::TraceMail;
 
 const LIST: &str = r#"Examples:
   holdfast mail list --domain example.org --queued
+  holdfast mail list --search 'ann@sender.example invoice'
   holdfast mail list --on-hold
   holdfast mail list --refused --reply 'user unknown' --json
   holdfast mail list --domain example.org --finished --since 2d"#;
@@ -34,6 +38,11 @@ const LIST: &str = r#"Examples:
 const TRACE: &str = r#"Examples:
   holdfast mail trace 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D
   holdfast mail trace --from ann@sender.example --to joe@ --since 2h"#;
+
+const EXPORT: &str = r#"Examples:
+  holdfast mail export 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D > message.eml
+  holdfast mail export --domain example.org --maildir example.org
+  holdfast mail export --to ann@example.org --queued --mbox ann.mbox"#;
 
 const DELIVER: &str = r#"Examples:
   holdfast mail deliver --domain example.org
@@ -77,6 +86,12 @@ pub(crate) enum Mail {
     /// nodes keep 30 days.
     #[command(after_help = TRACE)]
     Trace(TraceMail),
+    /// Write one message to standard output, or many to an mbox or a Maildir
+    ///
+    /// It needs the admin role, and the audit and the customer's log record it. Without an option for a state, it
+    /// selects all mail whose content is kept, also finished and deleted mail. It works without a quorum.
+    #[command(after_help = EXPORT)]
+    Export(ExportMail),
     /// Try delivery now, without waiting for the next attempt
     ///
     /// For one domain, or for all domains with matching mail. Mail on hold is not delivered.
@@ -115,39 +130,10 @@ pub(crate) enum Mail {
     Purge(WhichFinished),
 }
 
-/// Selects mail. Each further option narrows the selection.
-#[derive(Args, Debug, Default)]
-#[group(id = "filter", multiple = true)]
-pub(crate) struct Filter {
-    /// Only mail to this domain
-    #[arg(long)]
-    pub(crate) domain: Option<String>,
-    /// Only mail from this sender, or a part such as @spammer.example
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) from: Option<String>,
-    /// Only mail to this recipient, or a part such as sales@
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) to: Option<String>,
-    /// Only mail that arrived before: 3d (ago), 05:00, 2026-12-18, … (UTC)
-    #[arg(long, value_name = "TIME", value_parser = values::past)]
-    pub(crate) older: Option<Past>,
-    /// Only mail that arrived after: 3d (ago), 05:00, 2026-12-18, … (UTC)
-    #[arg(long, value_name = "TIME", value_parser = values::past)]
-    pub(crate) newer: Option<Past>,
-    /// Only messages of at least this size: 100kB, 5MB, …
-    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
-    pub(crate) larger: Option<u64>,
-    /// Only messages below this size
-    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
-    pub(crate) smaller: Option<u64>,
-    /// Only messages for which the primary's last reply contains this
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reply: Option<String>,
-}
-
 pub(crate) async fn run(global: &Global, command: Mail, output: Output) -> Result<Exit, Failure> {
     let filter = match &command {
         Mail::List(which) => Some(&which.filter),
+        Mail::Export(which) => Some(&which.filter),
         Mail::Deliver(which) => Some(&which.filter),
         Mail::Discard(of) | Mail::Bounce(of) => Some(&of.which.filter),
         Mail::Requeue(of)
@@ -174,6 +160,7 @@ async fn dispatch(global: &Global, command: Mail, output: Output) -> Result<(), 
             check_ids("show", std::slice::from_ref(&id))?;
             return show::run(&mut client, id, output).await;
         }
+        Mail::Export(which) => return export::run(&mut client, which, output).await,
         Mail::Trace(asked) => return trace::run(&mut client, asked, output).await,
         Mail::Deliver(which) => return deliver::run(&mut client, which, output).await,
         Mail::Hold(which) => ("hold", which.into()),
@@ -210,10 +197,6 @@ fn check_ids(verb: &str, ids: &[String]) -> Result<(), Failure> {
 }
 
 /// The time on the node's clock, which a moment such as 05:00 needs. Zero if no option needs it.
-async fn clock(client: &mut Client, which: &Filter) -> Result<u64, Failure> {
-    now_for(client, [which.older, which.newer]).await
-}
-
 async fn now_for(client: &mut Client, times: [Option<Past>; 2]) -> Result<u64, Failure> {
     let mut times = times.into_iter().flatten();
     if times.all(|time| matches!(time, Past::Ago(_))) {
@@ -229,21 +212,6 @@ fn word_of(state: &str) -> &str {
         "held" => "queued",
         "kept back" => "on hold",
         state => state,
-    }
-}
-
-fn wanted(which: &Filter, now_ms: u64) -> MailListRequest {
-    let ago = |time: Option<Past>| time.map_or(0, |time| time.ago_ms(now_ms));
-    MailListRequest {
-        domain: which.domain.clone().unwrap_or_default(),
-        from: which.from.clone().unwrap_or_default(),
-        to: which.to.clone().unwrap_or_default(),
-        older_than_ms: ago(which.older),
-        newer_than_ms: ago(which.newer),
-        larger_than: which.larger.unwrap_or_default(),
-        smaller_than: which.smaller.unwrap_or_default(),
-        reply: which.reply.clone().unwrap_or_default(),
-        ..MailListRequest::default()
     }
 }
 

@@ -50,6 +50,11 @@ fn mail_is_listed_delivered_put_on_hold_deleted_and_bounced() {
 }
 
 #[test]
+fn mail_is_found_and_changed_as_the_customer_describes_it() {
+    play("search");
+}
+
+#[test]
 fn a_command_acts_only_on_what_it_names_and_says_what_that_is() {
     play("mistakes");
 }
@@ -77,6 +82,16 @@ fn each_error_of_an_operation_has_its_exit_code_and_its_fix() {
 #[test]
 fn a_stopped_node_is_copied_and_founded_anew() {
     play("offline");
+}
+
+#[test]
+fn senders_are_blocked_and_allowed_and_slips_are_refused() {
+    play("senders");
+}
+
+#[test]
+fn the_domains_of_one_server_are_selected_together() {
+    play("server");
 }
 
 fn play(name: &str) {

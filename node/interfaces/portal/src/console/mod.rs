@@ -1,14 +1,16 @@
 //! The operators' console: the cluster, its problems and its domains in a browser, on an address of its own.
 //!
-//! The pages call `holdfast_operations` and `holdfast_reports`. They work without scripts. No page reads a message, so
-//! operators see no subject, header or body.
+//! The pages call `holdfast_operations` and `holdfast_reports`. They work without scripts. No page shows the body
+//! of a message, and only an admin can download one (`download.rs`).
 //!
 //! A page needs a `page::Frame`, and only a signed-in operator has one (`session.rs`).
 
 mod accounts;
 mod actions;
+mod domain_mail;
 mod domain_page;
 mod domains;
+mod download;
 mod drills;
 mod findings;
 mod markdown;
@@ -16,6 +18,7 @@ mod nodes;
 mod overview;
 mod page;
 mod runbooks;
+mod senders;
 mod session;
 mod single_sign_on;
 mod trace;
@@ -112,6 +115,12 @@ const FORM: Cost = Cost {
     ..costs::FORM
 };
 
+/// The answer is a whole message.
+const DOWNLOAD: Cost = Cost {
+    answer: costs::READING.answer,
+    ..FORM
+};
+
 /// For the forms that stop a drill or end a session. Other forms cannot use up their rate limit.
 const REVOCATION: Cost = Cost {
     revocations: Revocations::All,
@@ -125,7 +134,11 @@ fn router(console: Arc<Console>, spool: Spool) -> Router {
         .route("/nodes/{name}", get(nodes::page::show), PAGE)
         .route("/domains", get(domains::list), PAGE)
         .route("/domains/{name}", get(domain_page::show), PAGE)
+        .route("/domains/{name}/mail", get(domain_mail::show), PAGE)
         .route("/trace", get(trace::show), PAGE)
+        .route("/senders", get(senders::list), PAGE)
+        .route("/senders", post(senders::change), FORM)
+        .route("/download", post(download::run), DOWNLOAD)
         .route("/accounts", get(accounts::list), PAGE)
         .route("/actions/{verb}", get(actions::ask), PAGE)
         .route("/actions/{verb}", post(actions::run), FORM)

@@ -315,6 +315,7 @@ fn without_lists(mut status: wire::MemberStatus) -> wire::MemberStatus {
         missing: Vec::new(),
         unreadable: Vec::new(),
         tries: Vec::new(),
+        transfers: Vec::new(),
         bounced: Vec::new(),
         clients_unknown: Vec::new(),
         blocked: Vec::new(),

@@ -169,5 +169,8 @@ fields! {
         Self::AnnounceSilentFeed: FEED_RECORDS(server, domain);
         Self::EndFeed: FEED_RECORDS(server);
         Self::ForgetFedList: FEED_RECORDS(domain);
+        Self::ListSenders: SENDER_LIST(domain, senders, is_allowed, until_ms);
+        Self::UnlistSenders: SENDER_LIST(domain, senders);
+        Self::NoteAboutDomain: DOMAIN_NOTES(domain);
     }
 }

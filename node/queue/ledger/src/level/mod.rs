@@ -69,6 +69,18 @@ pub const QUOTED_REPLIES: u32 = 11;
 /// The cluster records the runs of feeds (`customers/feed.rs`).
 pub const FEED_RECORDS: u32 = 11;
 
+/// An audit entry without a change, such as that of an export of mail, can be about a domain.
+pub const DOMAIN_NOTES: u32 = 11;
+
+/// Mail that is deleted no longer counts towards the quota.
+pub const DELETION_FREES_QUOTA: u32 = 11;
+
+/// Operators can block and allow senders and clients (`mail/sender_list/`).
+pub const SENDER_LIST: u32 = 11;
+
+/// The ordered certificate can have MX names that are no node's own (`members/acme/`).
+pub const FURTHER_MX_NAMES: u32 = 11;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if let Some(checked) = &mut envelope.authentication {

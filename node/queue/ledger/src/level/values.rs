@@ -65,7 +65,7 @@ fields! {
 
     Member { Self: PREVIOUS(id, name, region, cluster_address, smtp_name, smtp_address); }
     OperatorToken { Self: PREVIOUS(name, id, secret_hash, scopes, networks, expires_at_ms); }
-    AcmeDirectory { Self: PREVIOUS(url, contacts, authorities); }
+    AcmeDirectory { Self: PREVIOUS(url, contacts, authorities), FURTHER_MX_NAMES(mx_names); }
     AcmeIssued { Self: PREVIOUS(directory, chain, key, names); }
     AcmeNextKey { Self: PREVIOUS(key, use_at); }
     DrillPlan { Self: PREVIOUS(kind = of_enum::<DrillKind>(*kind), nodes, region, coordinator, duration_ms, rate); }
