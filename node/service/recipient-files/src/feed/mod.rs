@@ -46,7 +46,7 @@ impl Feed {
         let wanted = Wanted::Declared(&declared);
         let mut feed = Self::default();
         let mut found = RecipientFile::default();
-        for parts in &sheets {
+        for parts in sheets {
             if let Some(document) = json::Document::read(&parts.json, "")? {
                 read_json(&document, wanted, &mut found)?;
             }
@@ -61,7 +61,7 @@ impl Feed {
             .into_iter()
             .map(|it| (it, BTreeSet::new()))
             .collect();
-        for address in &found.names {
+        for address in found.names {
             if let Some((local, domain)) = address.rsplit_once('@')
                 && let Some(list) = dotted_domain(domain).and_then(|it| feed.lists.get_mut(&it))
             {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 
 use crate::failure::Failure;
@@ -11,14 +11,16 @@ use crate::failure::Failure;
 /// The domains in progress at a time. Each waits for the DNS or a quorum, and simultaneous changes share a log entry.
 const RUNNING_MAX: usize = 128;
 
-/// The limit for spawned tasks, finished ones included. It is high so that one slow domain does not stall the rest.
+/// The limit for tasks, finished ones included. It is high so that one slow domain does not stall the rest.
 const TASKS_MAX: usize = 8192;
 
 /// Runs the futures of `work` concurrently. After a failure, those that have begun finish, and no others begin.
+///
+/// A future is large, so it exists only while it runs.
 pub(crate) struct Concurrent<I, T> {
     work: I,
-    /// `None` from a task: its work did not begin.
-    tasks: VecDeque<JoinHandle<Option<Result<T, Failure>>>>,
+    tasks: VecDeque<JoinHandle<Result<T, Failure>>>,
+    /// It is closed when no more work is to begin.
     task_slots: Arc<Semaphore>,
 }
 
@@ -37,24 +39,28 @@ where
 
     pub(crate) async fn next(&mut self) -> Option<Result<T, Failure>> {
         loop {
-            for work in self.work.by_ref().take(TASKS_MAX - self.tasks.len()) {
-                let task_slots = Arc::clone(&self.task_slots);
-                self.tasks.push_back(tokio::spawn(async move {
-                    let _slot = task_slots.acquire().await.ok()?;
-                    Some(work.await.inspect_err(|_| task_slots.close()))
-                }));
-            }
-            match self.tasks.pop_front()?.await {
-                Ok(None) => {}
-                Ok(result) => return result,
-                Err(error) => {
-                    return Some(Err(Failure::new(
-                        "the work on a domain was interrupted",
-                        error,
-                    )));
+            let has_room = self.tasks.len() < TASKS_MAX;
+            let slot = Arc::clone(&self.task_slots).acquire_owned();
+            tokio::select! {
+                biased;
+                Ok(slot) = slot, if has_room => self.begin_next(slot),
+                Some(ended) = async { Some(self.tasks.front_mut()?.await) } => {
+                    self.tasks.pop_front();
+                    let interrupted = |error| Err(Failure::new("the work on a domain was interrupted", error));
+                    return Some(ended.unwrap_or_else(interrupted));
                 }
+                else => return None,
             }
         }
+    }
+
+    fn begin_next(&mut self, slot: OwnedSemaphorePermit) {
+        // Without the box, a finished task would keep the memory of its future until its result is taken.
+        let Some(work) = self.work.next().map(Box::pin) else {
+            return self.task_slots.close();
+        };
+        let task = async move { work.await.inspect_err(|_| slot.semaphore().close()) };
+        self.tasks.push_back(tokio::spawn(task));
     }
 }
 
@@ -81,6 +87,20 @@ mod tests {
             assert_eq!(results.next().await.and_then(Result::ok), Some(number));
         }
         assert!(results.next().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn work_takes_no_memory_before_it_begins() {
+        static EXISTING: AtomicUsize = AtomicUsize::new(0);
+        let mut results = Concurrent::new((0..2 * TASKS_MAX).map(|_| {
+            assert!(EXISTING.fetch_add(1, Ordering::Relaxed) < RUNNING_MAX);
+            async { Ok(EXISTING.fetch_sub(1, Ordering::Relaxed)) }
+        }));
+        let mut count = 0;
+        while let Some(result) = results.next().await {
+            count += usize::from(result.is_ok());
+        }
+        assert_eq!(count, 2 * TASKS_MAX);
     }
 
     #[tokio::test]

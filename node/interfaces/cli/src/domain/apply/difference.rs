@@ -51,8 +51,9 @@ pub(crate) struct Difference {
     /// The node's reply about lost names, which `domain/recipients/mod.rs` explains.
     pub(crate) loss: RecipientsSetReply,
     allowed: Allowed,
-    domain: Option<DomainSetRequest>,
-    route: Option<RouteSetRequest>,
+    // The large requests are boxed, because most domains of a long file need none.
+    domain: Option<Box<DomainSetRequest>>,
+    route: Option<Box<RouteSetRequest>>,
     pickup_acl: Option<PickupAclSetRequest>,
     recipients: Option<RecipientsSetRequest>,
 }
@@ -185,7 +186,7 @@ impl Difference {
         }
         request.dry_run = false;
         let is_needed = !self.changes.is_empty();
-        self.domain = is_needed.then_some(request);
+        self.domain = is_needed.then(|| Box::new(request));
         Ok(())
     }
 
@@ -236,7 +237,7 @@ impl Difference {
         // Send the route with a new primary even if it seems unchanged: this node's state may be stale.
         let goes_with_primary = has_new_primary && !self.is_new && asked != Route::default();
         if !new.changed {
-            self.route = goes_with_primary.then_some(request);
+            self.route = goes_with_primary.then(|| Box::new(request));
             return Ok(());
         }
         let changes = self.changes.len();
@@ -251,7 +252,7 @@ impl Difference {
                 format!("{login}, with another secret"),
             );
         }
-        self.route = Some(request);
+        self.route = Some(Box::new(request));
         Ok(())
     }
 
@@ -276,7 +277,7 @@ impl Difference {
     ) -> Result<(), Failure> {
         let name = entry.name.as_str();
         let wanted = match (&entry.listed, &entry.listed_file) {
-            (Some(names), _) => names.clone(),
+            (Some(names), _) => names.to_set(),
             (None, Some(file)) => {
                 let found = recipients::read(file, name, failed)?;
                 for sentence in found.left_out.sentences() {
@@ -352,8 +353,8 @@ impl Difference {
         }
         let made = send(
             &mut client,
-            self.domain.clone(),
-            self.route.clone(),
+            self.domain.as_deref().cloned(),
+            self.route.as_deref().cloned(),
             &failed,
         )
         .await?;
@@ -464,10 +465,10 @@ mod tests {
             consequences: Vec::new(),
             loss: RecipientsSetReply::default(),
             allowed: Allowed::default(),
-            domain: Some(DomainSetRequest {
+            domain: Some(Box::new(DomainSetRequest {
                 policy: Some(policy(&[("recipients", "listed")])),
                 ..DomainSetRequest::default()
-            }),
+            })),
             route: None,
             pickup_acl: None,
             recipients: None,

@@ -15,8 +15,9 @@ use holdfast_recipient_files::feed::Feed;
 use serde_json::json;
 use tonic::{Code, Response};
 
+use super::Apply;
 use super::concurrent::Concurrent;
-use super::{Apply, existing_domains};
+use super::existing::ExistingDomains;
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::domain::recipients;
@@ -254,8 +255,9 @@ async fn print_departed(
     primary: &str,
     output: Output,
 ) -> Result<(), Failure> {
-    for (domain, shown) in existing_domains(client).await? {
-        if shown.primary == primary && !feed.declares(&domain) {
+    let of_primary = ExistingDomains::ask(client, |shown| shown.primary == primary).await?;
+    for domain in of_primary.names() {
+        if !feed.declares(domain) {
             let name = domain.to_unicode();
             let value = json!({"name": domain.as_str(), "in_feed": false, "changed": false});
             let text = format!(

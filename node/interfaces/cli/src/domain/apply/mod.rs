@@ -2,27 +2,26 @@
 
 pub(crate) mod concurrent;
 pub(crate) mod difference;
+mod existing;
 pub(crate) mod export;
 mod feed;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use holdfast_admin_proto::Domain as Shown;
-use holdfast_mail::Domain;
 use holdfast_operations::domains::settings::flag_of;
 use holdfast_operations::domains::state::quota::Limit;
 use serde_json::{Value, json};
 
 use super::file::entry::Entry;
-use super::{ProvenDomains, file, recipients, shortened};
+use super::{file, recipients, shortened};
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output, progress};
 use concurrent::Concurrent;
 use difference::{Allowed, Difference};
+use existing::ExistingDomains;
 
 /// The number of compared domains between two progress lines.
 const PROGRESS_EVERY: usize = 10_000;
@@ -84,11 +83,11 @@ async fn apply_file(
 ) -> Result<(), Failure> {
     let mut entries = read(file)?;
     let client = client::connect(global).await?;
-    let mut known = existing_domains(&client).await?;
+    let mut known = ExistingDomains::ask(&client, |_| true).await?;
     for entry in &mut entries {
         let warning = Limit::Quota.warning(entry.settings.quota_bytes);
         output.warn(warning.map(|text| format!("{}: {text}", entry.name.to_unicode())));
-        if entry.primary.is_none() && !known.contains_key(&entry.name) {
+        if entry.primary.is_none() && !known.contains(&entry.name) {
             entry.primary = asked.primary.as_deref().map(str::to_lowercase);
         }
     }
@@ -165,32 +164,20 @@ fn read(file: &Path) -> Result<Vec<Entry>, Failure> {
     Ok(entries)
 }
 
-async fn existing_domains(client: &Client) -> Result<BTreeMap<Domain, Shown>, Failure> {
-    let failed = "nothing was changed";
-    let mut known = BTreeMap::new();
-    let mut pages = ProvenDomains::ask(client, failed).await?;
-    while let Some(page) = pages.next(failed).await? {
-        for shown in page {
-            let name = Domain::parse(&shown.name);
-            known.insert(name.map_err(|error| Failure::new(failed, error))?, shown);
-        }
-    }
-    Ok(known)
-}
-
 /// Compares each entry with its domain, and takes that domain out of `known`.
 async fn compare(
     client: &Client,
     entries: Vec<Entry>,
-    known: &mut BTreeMap<Domain, Shown>,
+    known: &mut ExistingDomains,
     allowed: Allowed,
 ) -> Result<Vec<Difference>, Failure> {
     let all = entries.len();
     let mut compared = Concurrent::new(entries.into_iter().map(|entry| {
         let shown = known.remove(&entry.name);
-        Difference::between(client.clone(), entry, shown, allowed)
+        let client = client.clone();
+        async move { Difference::between(client, entry, shown?, allowed).await }
     }));
-    let mut differences = Vec::new();
+    let mut differences = Vec::with_capacity(all);
     while let Some(difference) = compared.next().await {
         differences.push(difference?);
         if differences.len().is_multiple_of(PROGRESS_EVERY) {
@@ -266,8 +253,8 @@ fn print_difference(difference: &Difference, dry_run: bool, output: Output) -> R
     Ok(())
 }
 
-fn print_others(others: &BTreeMap<Domain, Shown>, output: Output) -> Result<(), Failure> {
-    for name in others.keys() {
+fn print_others(others: &ExistingDomains, output: Output) -> Result<(), Failure> {
+    for name in others.names() {
         let value = json!({"name": name.as_str(), "changed": false, "in_file": false});
         let text = format!(
             "{} is not in the file, and stays as it is.",

@@ -54,8 +54,22 @@ pub(crate) struct Entry {
     /// `anybody`, `nobody`, or networks.
     pub(crate) pickup_acl: Option<Vec<String>>,
     /// The whole list of recipients, as the nodes keep it.
-    pub(crate) listed: Option<BTreeSet<String>>,
+    pub(crate) listed: Option<NameList>,
     pub(crate) listed_file: Option<PathBuf>,
+}
+
+/// Local parts, one on each line. A set of strings would take several times the memory.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct NameList(String);
+
+impl NameList {
+    fn new(names: BTreeSet<String>) -> Self {
+        Self(Vec::from_iter(names).join("\n"))
+    }
+
+    pub(crate) fn to_set(&self) -> BTreeSet<String> {
+        self.0.split('\n').map(str::to_owned).collect()
+    }
 }
 
 /// Every key, in the order in which files are written.
@@ -221,7 +235,7 @@ impl Entry {
                     name.map(|name| name.to_lowercase())
                 });
                 let names: Result<BTreeSet<String>, _> = names.collect();
-                self.listed = Some(names.map_err(|why| why.to_string())?);
+                self.listed = Some(NameList::new(names.map_err(|why| why.to_string())?));
             }
             _ => return Err("takes one value, not a list".to_owned()),
         }

@@ -80,11 +80,14 @@ pub(super) struct Read {
 /// The text of a file, or of the one sheet that has domains.
 fn text_of(file: &[u8]) -> Result<String, String> {
     let texts = holdfast_recipient_files::texts(file).map_err(|why| why.to_string())?;
-    let mut texts = Vec::from_iter(
-        texts
-            .iter()
-            .map(|it| it.replace("\r\n", "\n").replace('\r', "\n")),
-    );
+    let with_line_feeds = |text: String| {
+        if text.contains('\r') {
+            text.replace("\r\n", "\n").replace('\r', "\n")
+        } else {
+            text
+        }
+    };
+    let mut texts = Vec::from_iter(texts.into_iter().map(with_line_feeds));
     if texts.len() > 1 {
         let is_domain = |field: &Field| {
             plain_key(&field.key) == "name"
@@ -120,26 +123,30 @@ pub(super) fn read_all(file: &[u8]) -> Result<Read, String> {
     let text = text_of(file)?;
     let mut own_columns = Vec::new();
     let has_titles = csv::title_line(&text).is_some() && !text.contains("[[domain]]");
-    let rows = if !has_titles && is_toml(&text) {
-        toml::rows(&text)
-    } else if !has_titles && plain::is_plain_list(&text) {
-        plain::rows(&text)
-    } else {
-        csv::table(&text).map(|table| {
-            own_columns = table.own_columns;
-            table.rows
-        })
-    };
     let mut entries = Vec::new();
     let mut mistakes = Vec::new();
-    for row in rows.map_err(mistakes_text)? {
-        if let Some(field) = row.fields.iter().find(|it| it.value.is_undecoded()) {
-            return Err(Unusable::NotUtf8 { line: field.line }.to_string());
-        }
+    let mut undecoded_line = None;
+    let take = |row: Row| {
+        let undecoded = row.fields.iter().find(|it| it.value.is_undecoded());
+        undecoded_line = undecoded_line.or(undecoded.map(|field| field.line));
         match Entry::from_row(row) {
             Ok(entry) => entries.push(entry),
             Err(more) => mistakes.extend(more),
         }
+    };
+    let read = if !has_titles && is_toml(&text) {
+        toml::rows(&text, take)
+    } else if !has_titles && plain::is_plain_list(&text) {
+        plain::rows(&text).map(|rows| rows.into_iter().for_each(take))
+    } else {
+        csv::table(&text).map(|table| {
+            own_columns = table.own_columns;
+            table.rows.into_iter().for_each(take);
+        })
+    };
+    read.map_err(mistakes_text)?;
+    if let Some(line) = undecoded_line {
+        return Err(Unusable::NotUtf8 { line }.to_string());
     }
     mistakes.extend(named_twice(&entries));
     match (mistakes.is_empty(), entries.is_empty()) {
