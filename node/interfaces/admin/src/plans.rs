@@ -6,7 +6,7 @@ use holdfast_operations::Error;
 use holdfast_operations::domains::consequences;
 use holdfast_operations::domains::names;
 use holdfast_operations::provider::plans::{self, PlanRequest};
-use holdfast_operations::provider::usage;
+use holdfast_operations::provider::usage::{self, UsageRows};
 use holdfast_proto::with_plan_settings;
 use holdfast_reports::ResultStream;
 
@@ -90,22 +90,21 @@ pub(super) fn usage(
     let only = only.map(|name| names::parse(&cluster, name)).transpose()?;
     let since_ms = query::usage_since(&view)?.map_or(0, |at| at.0);
     Ok(pages::after(move |after| {
-        let found = match &only {
-            Some(domain) => query::usage(&view, domain, month)?,
+        let UsageRows { rows, after } = match &only {
+            Some(domain) => UsageRows {
+                rows: query::usage(&view, domain, month)?,
+                after: None,
+            },
             None => usage::page(&view, month, after, PAGE)?,
         };
-        let last = found
-            .last()
-            .filter(|_| found.len() >= PAGE)
-            .map(|last| last.domain.clone());
         let page = wire::UsagePage {
             month: month.to_string(),
             is_over,
             since_ms,
             days_in_month: month.days(),
-            usages: found.into_iter().map(usage_to_wire).collect(),
+            usages: rows.into_iter().map(usage_to_wire).collect(),
         };
-        Ok((page, last))
+        Ok((page, after))
     }))
 }
 

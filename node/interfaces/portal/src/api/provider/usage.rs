@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use holdfast_ledger::query;
 use holdfast_operations::accounts::operator_token::READ;
 use holdfast_operations::domains::names;
-use holdfast_operations::provider::usage;
+use holdfast_operations::provider::usage::{self, UsageRows};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -140,20 +140,14 @@ pub(super) async fn list(
     let limit = page_size(who.query.limit);
     let (month, is_over) =
         usage::month(&portal.cluster.view(), &who.query.month.unwrap_or_default())?;
-    let found = (portal.cluster).read_long(move |view| {
-        let lines = usage::page(view, month, after, limit)?;
-        let last = lines.last().map(|it| it.domain.clone());
-        let has_more =
-            lines.len() >= limit && !usage::page(view, month, last.clone(), 1)?.is_empty();
-        Ok((lines, last.filter(|_| has_more)))
-    });
-    let (lines, after) = found.await?;
+    let read = (portal.cluster).read_long(move |view| usage::page(view, month, after, limit));
+    let UsageRows { rows, after } = read.await?;
     Ok(Json(UsageList {
         month: month.to_string(),
         is_over,
         days_in_month: month.days(),
         after: after.map(|it| it.to_string()),
-        usage: lines.into_iter().map(Usage::from).collect(),
+        usage: rows.into_iter().map(Usage::from).collect(),
     }))
 }
 

@@ -274,7 +274,6 @@ pub(crate) fn usage(
     domain: &Domain,
     month: Month,
 ) -> Result<(Vec<Usage>, Option<Usage>), KvError> {
-    let now = query::now(kv)?;
     let record = query::domain(kv, domain)?;
     // Mail that waits for a name without a record is another customer's.
     let stored = if record.is_some() {
@@ -282,6 +281,12 @@ pub(crate) fn usage(
     } else {
         0
     };
+    // Without a row, only stored mail or a plan gives usage. So an idle domain needs no search of all kept months.
+    let is_idle = stored == 0 && query::subscription(kv, domain)?.is_none();
+    if is_idle && !row::exists(kv, &tables::usage(month, domain))? {
+        return Ok((Vec::new(), None));
+    }
+    let now = query::now(kv)?;
     let Some(counted) = up_to_now(kv, domain, stored, now)? else {
         return Ok((Vec::new(), None));
     };
