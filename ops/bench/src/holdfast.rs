@@ -53,6 +53,7 @@ struct Node {
     cluster: SocketAddr,
     smtp: SocketAddr,
     metrics: SocketAddr,
+    portal: Option<SocketAddr>,
     config: PathBuf,
     log: PathBuf,
 }
@@ -105,6 +106,7 @@ impl Sandbox {
                     smtp: node["smtp"].as_str()?.parse().ok()?,
                     cluster: node["cluster"].as_str()?.parse().ok()?,
                     metrics: node["metrics"].as_str()?.parse().ok()?,
+                    portal: Some(node["portal"].as_str()?.parse().ok()?),
                     config: node["config"].as_str()?.into(),
                     log: node["log"].as_str()?.into(),
                 })
@@ -273,6 +275,15 @@ impl Sandbox {
         self.nodes[node].pid
     }
 
+    pub(crate) fn config(&self, node: usize) -> &Path {
+        &self.nodes[node].config
+    }
+
+    pub(crate) fn portal(&self, node: usize) -> io::Result<SocketAddr> {
+        let portal = self.nodes[node].portal;
+        portal.ok_or_else(|| io::Error::other("only a node of `holdfast dev` has a portal"))
+    }
+
     /// From now on the node's line drops so many of 100 packets. Nodes on one machine have no such line.
     pub(crate) fn set_loss(&self, node: usize, percent: f64) {
         if let Some(network) = &self.network {
@@ -424,6 +435,7 @@ impl Node {
             cluster: cluster.into(),
             smtp: smtp.into(),
             metrics: metrics.into(),
+            portal: None,
             config: dir.join(format!("n{number}.toml")),
             log: dir.join(format!("n{number}.log")),
         };

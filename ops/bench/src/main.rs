@@ -4,12 +4,12 @@
 mod chart;
 mod checks;
 mod child;
+mod commands;
 mod counts;
 mod depth;
 mod far_apart;
 mod holdfast;
 mod join;
-mod lists;
 mod load;
 mod machine;
 mod mix;
@@ -30,6 +30,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
 
+use commands::{block_list, lists};
 use far_apart::{drain, election, loss, regions};
 use report::{BEFORE, Better, HOLDFAST, ONE_NODE, POSTFIX, Report};
 
@@ -80,6 +81,8 @@ struct Options {
     depth: depth::Sizes,
     #[command(flatten)]
     drain: drain::Backlogs,
+    #[command(flatten)]
+    usual: commands::UsualSize,
 }
 
 impl Options {
@@ -122,6 +125,10 @@ enum Step {
     Lists,
     /// Searches in the deepest queue of `depth`.
     Search,
+    /// Every command and API route, at a usual size and at ten times that: time, CPU and memory, by growth.
+    Commands,
+    /// Accept rate and CPU with 10,000 entries in the block list, and with none.
+    BlockList,
     /// What a release must keep, in short: the mix, 10 KiB and 1 MB, for three nodes and for one.
     Targets,
     /// The time until a new node has the queue and votes: for the mix, and for messages of 10 KiB.
@@ -230,6 +237,8 @@ fn measure(options: &Options) -> io::Result<Report> {
             Step::Election => election::measure(options, scratch.path(), &mut report)?,
             Step::Lists => lists::domains(options, scratch.path(), &mut report)?,
             Step::Search => lists::search(options, scratch.path(), &mut report)?,
+            Step::Commands => commands::measure(options, scratch.path(), &mut report)?,
+            Step::BlockList => block_list::measure(options, scratch.path(), &mut report)?,
             Step::Counts => counts::measure(options, scratch.path(), &mut report)?,
             Step::Queued20k => queued(options, 20_000, scratch.path(), &mut report)?,
             Step::Queued200k => queued(options, 200_000, scratch.path(), &mut report)?,

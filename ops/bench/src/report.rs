@@ -100,6 +100,11 @@ impl Report {
         self.notes.insert(format!("TCP {place}, {of}: {algorithm}"));
     }
 
+    /// Adds a table that has columns of its own.
+    pub(crate) fn append(&mut self, table: String) {
+        self.notes.insert(table);
+    }
+
     /// A table in Markdown, and the notes.
     pub(crate) fn table(&self) -> String {
         let mut columns = vec![
@@ -128,7 +133,12 @@ impl Report {
             let cells: Vec<_> = columns.iter().map(|column| column[at].as_str()).collect();
             format!("| {} |", cells.join(" | "))
         };
-        let mut lines: Vec<_> = (0..columns[0].len()).map(line).collect();
+        let height = if self.rows.is_empty() {
+            0
+        } else {
+            columns[0].len()
+        };
+        let mut lines: Vec<_> = (0..height).map(line).collect();
         lines.extend(self.notes.iter().map(|note| format!("\n{note}")));
         lines.join("\n")
     }

@@ -9,7 +9,7 @@ use crate::tls;
 const EHLO: &[u8] = b"EHLO load.elsewhere.example\r\n";
 
 /// A server that is silent for so long has failed.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 trait Stream: Read + Write {}
 impl<S: Read + Write> Stream for S {}

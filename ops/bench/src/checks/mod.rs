@@ -1,6 +1,6 @@
 //! The accept rate with checks of the sender and the content. Connections are re-used.
 
-mod name_server;
+pub(crate) mod name_server;
 mod rspamd;
 mod signed;
 
@@ -34,7 +34,8 @@ pub(crate) fn measure(options: &Options, scratch: &Path, to: &mut Report) -> io:
         ))
     })?;
     let (messages, key) = signed::messages(options.messages / 2)?;
-    let dns = name_server::start(CLIENT, key)?.to_string();
+    // policyd-spf can ask no other port.
+    let dns = name_server::start(53, CLIENT, key)?.to_string();
     let sandbox = Sandbox::start(&options.holdfast, scratch, &["--dns", &dns])?;
     sandbox.ask_rspamd(rspamd::start()?)?;
     let plain = postfix::Instance::start(scratch)?;

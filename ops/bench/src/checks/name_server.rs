@@ -16,9 +16,8 @@ const STRING_MAX: usize = 255;
 
 /// Starts the server, which runs until the benchmark ends. Mail comes from `client`, and is signed with the key in the
 /// record `dkim`.
-pub(crate) fn start(client: Ipv4Addr, dkim: String) -> io::Result<SocketAddr> {
-    // policyd-spf can ask no other port.
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 53))?;
+pub(crate) fn start(port: u16, client: Ipv4Addr, dkim: String) -> io::Result<SocketAddr> {
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
     let address = socket.local_addr()?;
     let spf = format!("v=spf1 ip4:{client} -all");
     thread::spawn(move || {
