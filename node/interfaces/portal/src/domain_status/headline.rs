@@ -235,7 +235,7 @@ fn main_point(domain: &Domain, status: &DomainStatus) -> MainPoint {
     };
     if status.state.is_full() {
         let mut sentences = vec![format!(
-            "The quota is full, so {}. Space becomes free when mail is delivered, or a day after mail is deleted.",
+            "The quota is full, so {}. Space becomes free when mail is delivered or deleted. You can free up to the size of the quota per day by deleting.",
             when_full(status)
         )];
         sentences.extend((queued > 0).then(|| queued_text(domain, status)));

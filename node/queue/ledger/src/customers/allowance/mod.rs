@@ -13,6 +13,7 @@ use std::time::Duration;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger::AllowanceRow;
 
+use crate::mail::queue::queries::deleted_bytes;
 use crate::{KvError, KvRead, Policy, query, row, tables};
 
 /// A domain's notifications to unauthenticated senders that are sent at once, per hour. Further ones wait, and are sent
@@ -89,7 +90,14 @@ impl Allowance {
 pub fn stored(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
     let Allowance(row) = Allowance::read(kv, domain)?;
     let queued = query::quota_used(kv, domain)?.bytes;
-    let all = [queued, row.sent_bytes, row.kept_bytes, row.bounce_bytes];
+    let deleted = deleted_bytes(kv, domain)?;
+    let all = [
+        queued,
+        deleted,
+        row.sent_bytes,
+        row.kept_bytes,
+        row.bounce_bytes,
+    ];
     Ok(all.into_iter().fold(0, u64::saturating_add))
 }
 

@@ -1,7 +1,8 @@
 //! Whether a message fits into the quotas of its domains. Mail for a subdomain counts against its parent domain.
 //!
 //! Accept decides in the log, so quotas are exact for mail at any node. RCPT asks the state of one node, and can reject
-//! earlier. Finished mail counts for no quota, so a refusal that counts frees its space at once.
+//! earlier. Finished mail counts for no quota, so a refusal that counts frees its space at once. Deleted mail
+//! does not count either (`mail/queue/dispose.rs`).
 
 use std::collections::BTreeMap;
 

@@ -21,6 +21,8 @@ pub(crate) struct Change {
     envelope_bytes: i64,
     own_messages: i64,
     own_bytes: i64,
+    deleted_messages: i64,
+    pub(super) deleted_bytes: i64,
     /// The first position at which a queued row was added or removed.
     queue_from: Option<Seq>,
 }
@@ -44,6 +46,8 @@ impl Change {
             envelope_bytes: count(row.envelope_bytes),
             own_messages: count(row.own_messages),
             own_bytes: count(row.own_bytes),
+            deleted_messages: count(row.deleted_messages),
+            deleted_bytes: count(row.deleted_bytes),
             queue_from: None,
         }
     }
@@ -80,6 +84,18 @@ impl Change {
             ..self
         }
     }
+
+    /// If this mail is deleted, it no longer takes its part of the quota. Call this after `and_own`.
+    pub(crate) fn and_deleted(self, is_deleted: bool) -> Self {
+        if !is_deleted {
+            return self;
+        }
+        Self {
+            deleted_messages: self.messages - self.own_messages,
+            deleted_bytes: self.bytes.saturating_add(self.envelope_bytes) - self.own_bytes,
+            ..self
+        }
+    }
 }
 
 impl AddAssign for Change {
@@ -90,6 +106,8 @@ impl AddAssign for Change {
         self.envelope_bytes = self.envelope_bytes.saturating_add(other.envelope_bytes);
         self.own_messages += other.own_messages;
         self.own_bytes = self.own_bytes.saturating_add(other.own_bytes);
+        self.deleted_messages += other.deleted_messages;
+        self.deleted_bytes = self.deleted_bytes.saturating_add(other.deleted_bytes);
         self.queue_from = self.queue_from.into_iter().chain(other.queue_from).min();
     }
 }
@@ -105,6 +123,8 @@ impl Neg for Change {
             envelope_bytes: -self.envelope_bytes,
             own_messages: -self.own_messages,
             own_bytes: -self.own_bytes,
+            deleted_messages: -self.deleted_messages,
+            deleted_bytes: -self.deleted_bytes,
             ..self
         }
     }
@@ -235,10 +255,12 @@ fn sum(key: &[u8], old: &CountsRow, change: Change) -> Result<CountsRow, KvError
         bytes: sum(old.bytes, change.bytes)?,
         pending: sum(old.pending, change.pending)?,
         envelope_bytes: sum(old.envelope_bytes, change.envelope_bytes)?,
-        // After a merge of two names, a message may be subtracted as the domain's own although it was never added as
-        // such.
+        // After a merge of two names, a message may be subtracted as the domain's own or as deleted although it was
+        // never added as such.
         own_messages: old.own_messages.saturating_add_signed(change.own_messages),
         own_bytes: old.own_bytes.saturating_add_signed(change.own_bytes),
+        deleted_messages: (old.deleted_messages).saturating_add_signed(change.deleted_messages),
+        deleted_bytes: (old.deleted_bytes).saturating_add_signed(change.deleted_bytes),
         ..CountsRow::default()
     })
 }

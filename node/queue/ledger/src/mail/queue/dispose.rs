@@ -7,6 +7,7 @@ use holdfast_proto::ledger as proto;
 
 use super::books::Books;
 use super::message_rows::{MessageRows, join};
+use super::queries::deleted_bytes;
 use crate::customers::allowance::Allowance;
 use crate::customers::audit;
 use crate::mail::exit::EndReason;
@@ -14,7 +15,8 @@ use crate::mail::finished::redeliver;
 use crate::migration::mail::deleted_on_hold;
 use crate::row::unreadable;
 use crate::{
-    Act, Cause, Effect, Kv, KvError, Refusal, Reply, State, Tx, query, refuse, row, tables, wire,
+    Act, Cause, Effect, Kv, KvError, Refusal, Reply, State, Tx, level, query, refuse, row, tables,
+    wire,
 };
 
 /// Messages that one Dispose may change, so that it does not delay the commands after it.
@@ -37,9 +39,10 @@ pub enum Disposal {
     Hold,
     /// Deliver mail that was on hold.
     Release,
-    /// Keep the mail back from delivery, and drop it after [`UNDELETE_TIME`]. The sender is not notified.
+    /// Keep the mail back from delivery, and drop it after [`UNDELETE_TIME`]. The sender is not notified, and the mail
+    /// no longer counts towards the quota.
     Delete,
-    /// Undo Delete.
+    /// Undo Delete, also beyond the quota.
     Undelete,
     /// Queue finished mail again.
     Redeliver,
@@ -126,8 +129,8 @@ pub(crate) fn dispose(
     let mut books = Books::open(tx, domain)?;
     let mut done = Vec::new();
     let account: Option<proto::AccountRow> = row::get(tx.kv, &tables::account(request.by))?;
-    let is_bounded = matches!(request.how, Disposal::Discard | Disposal::Bounce)
-        && account.is_some_and(|it| it.role == 0);
+    let is_customer = account.is_some_and(|it| it.role == 0);
+    let is_bounded = matches!(request.how, Disposal::Discard | Disposal::Bounce) && is_customer;
     for id in messages {
         // Finished mail is outside the quota. Without this limit, a customer could fill the disks by emptying the queue
         // again and again.
@@ -141,7 +144,7 @@ pub(crate) fn dispose(
         let is_changed = if is_for_finished {
             redeliver::change(tx, &mut books, id, request.how, &scope)?
         } else {
-            change(tx, &mut books, id, request, &scope)?
+            change(tx, &mut books, id, request, &scope, is_customer)?
         };
         done.extend(is_changed.then_some(id));
     }
@@ -162,6 +165,7 @@ fn change(
     id: MessageId,
     request: &Request<'_>,
     scope: &[State],
+    is_customer: bool,
 ) -> Result<bool, KvError> {
     let Some(mut rows) = MessageRows::find(tx.kv, books.domain, id)? else {
         return Ok(false);
@@ -174,8 +178,24 @@ fn change(
     for state in states {
         change_state(books, &mut rows, state, request, tx.effects);
     }
+    if request.how == Disposal::Delete {
+        rows.deleted.is_outside_quota = may_free_quota(tx.kv, books, is_customer)?;
+    }
     rows.put(tx, books)?;
     Ok(true)
+}
+
+/// Whether a message that is deleted now leaves the quota. A customer frees at most the size of the quota, until that
+/// mail is dropped. Without this limit, a customer could fill the disks by deleting the queue again and again.
+fn may_free_quota(kv: &dyn Kv, books: &Books<'_>, is_customer: bool) -> Result<bool, KvError> {
+    if books.level < level::DELETION_FREES_QUOTA {
+        return Ok(false);
+    }
+    let Some(quota) = books.policy.quota_bytes.filter(|_| is_customer) else {
+        return Ok(true);
+    };
+    let before = deleted_bytes(kv, books.domain)?;
+    Ok(before.saturating_add_signed(books.in_domain.deleted_bytes) < quota)
 }
 
 fn change_state(

@@ -205,10 +205,12 @@ impl<'a> MessageRows<'a> {
         if recipients == 0 {
             return Change::default();
         }
+        let is_all_deleted = recipients == self.deleted.recipients.len();
         Change::one_message(self.envelope.body.len)
             .and_pending((!self.queued.recipients.is_empty()).into())
             .and_envelopes(self.recipient_bytes, recipients)
             .and_own(self.sender.as_ref() == Some(self.domain))
+            .and_deleted(is_all_deleted && self.deleted.is_outside_quota)
     }
 
     /// Writes the rows, and enters the change into the books.

@@ -80,22 +80,37 @@ pub fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
     counts_at(kv, &tables::counts(domain))
 }
 
-/// What the domain uses of its quota: the content of [`charged`], and large envelopes. What it has sent to itself does
-/// not count.
+/// What the domain uses of its quota: the content of [`charged`], and large envelopes. Deleted mail, and what it has
+/// sent to itself, do not count.
 pub fn quota_used(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
-    let parent = host::parent_domain(kv, domain)?;
-    let domain = parent.as_ref().unwrap_or(domain);
     let mut used = Counts::default();
-    for key in [tables::counts(domain), tables::subdomain_counts(domain)] {
-        let row: proto::CountsRow = row::get(kv, &key)?.unwrap_or_default();
-        let bytes = row.bytes.saturating_add(row.envelope_bytes);
-        used.messages =
-            (used.messages).saturating_add(row.messages.saturating_sub(row.own_messages));
-        used.bytes = used
-            .bytes
-            .saturating_add(bytes.saturating_sub(row.own_bytes));
+    for row in charged_rows(kv, domain)? {
+        let messages =
+            (row.messages.saturating_sub(row.own_messages)).saturating_sub(row.deleted_messages);
+        let bytes = (row.bytes.saturating_add(row.envelope_bytes))
+            .saturating_sub(row.own_bytes)
+            .saturating_sub(row.deleted_bytes);
+        used.messages = used.messages.saturating_add(messages);
+        used.bytes = used.bytes.saturating_add(bytes);
     }
     Ok(used)
+}
+
+/// The bytes of deleted mail that [`quota_used`] leaves out.
+pub(crate) fn deleted_bytes(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
+    let [own, hosts] = charged_rows(kv, domain)?;
+    Ok(own.deleted_bytes.saturating_add(hosts.deleted_bytes))
+}
+
+/// The counts of the domain that pays for this one, and those of its hosts.
+fn charged_rows(kv: &dyn KvRead, domain: &Domain) -> Result<[proto::CountsRow; 2], KvError> {
+    let parent = host::parent_domain(kv, domain)?;
+    let domain = parent.as_ref().unwrap_or(domain);
+    let read = |key: Vec<u8>| row::get(kv, &key).map(Option::unwrap_or_default);
+    Ok([
+        read(tables::counts(domain))?,
+        read(tables::subdomain_counts(domain))?,
+    ])
 }
 
 /// Why a message of `len` bytes for only this domain would not be accepted now.

@@ -26,8 +26,10 @@ pub(crate) fn copy_message(
         let mut pending = 0;
         let moves = keys(domain, was).into_iter().zip(keys(domain, seq));
         for (at, (from, to)) in moves.enumerate() {
-            if let Some(queued) = other.get(&from)? {
-                tx.kv.put(&to, &queued);
+            if let Some(mut queued) = row::get::<proto::QueueRow>(other, &from)? {
+                // `arrived` counts the message towards the quota, even if it is deleted.
+                queued.is_outside_quota = false;
+                row::put(tx.kv, &to, &queued);
                 is_there = true;
                 // The first row is the queue.
                 pending += i64::from(at == 0);
