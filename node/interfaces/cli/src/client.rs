@@ -27,7 +27,7 @@ const NODE_VARIABLE: &str = "HOLDFAST_NODE";
 const IDENTITY_VARIABLE: &str = "HOLDFAST_IDENTITY";
 
 /// An answer may have to wait for the election of a leader, which takes seconds in a global cluster.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+pub(crate) const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Connects to the node that the options or the environment name, or else to the node on this machine.
 pub(crate) async fn connect(global: &Global) -> Result<Client, Failure> {

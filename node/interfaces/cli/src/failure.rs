@@ -75,6 +75,13 @@ impl Failure {
         self
     }
 
+    /// Replaces the first line.
+    #[must_use]
+    pub(crate) fn reworded(mut self, what: impl Into<String>) -> Self {
+        self.what = what.into();
+        self
+    }
+
     /// Replaces the first line by `what` if the node may have made the change after all.
     #[must_use]
     pub(crate) fn or_perhaps(mut self, what: impl Into<String>) -> Self {
@@ -161,6 +168,11 @@ impl Failure {
 
     pub(crate) fn why(&self) -> &str {
         &self.why
+    }
+
+    /// [`Self::why`], or the node's sentence if that is the whole error.
+    pub(crate) fn reason(&self) -> &str {
+        non_empty(&self.why).unwrap_or(&self.what)
     }
 
     pub(crate) fn is(&self, exit: Exit) -> bool {

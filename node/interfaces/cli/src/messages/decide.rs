@@ -1,15 +1,22 @@
 //! Decisions about mail: `holdfast mail hold`, `delete`, `bounce`, `redeliver` and the like.
 
 use clap::{ArgGroup, Args};
+use futures::stream::{self, BoxStream, StreamExt};
 use holdfast_admin_proto::{MailDisposeReply, MailDisposeRequest, SomeNames};
+use holdfast_mail::readable::{count_is, some_of};
 use holdfast_operations::mail_search::State;
 use serde_json::json;
+use tonic::{Code, Response, Status};
 
+use super::running::RunningAction;
 use super::states::{self, FinishedStates, NotQueued, OpenStates};
-use super::{Filter, check_ids, clock, wanted};
-use crate::client::{self, Client};
+use super::{Filter, check_ids};
+use crate::client::Client;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output, confirm};
+
+/// `--json` has all of them.
+const TRANSFERS_NAMED_MAX: usize = 10;
 
 #[derive(Args, Debug)]
 pub(crate) struct Which {
@@ -112,7 +119,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let which = &decision.which;
     check_ids(how, &which.ids)?;
-    let mut selected = wanted(&which.filter, clock(client, &which.filter).await?);
+    let mut selected = which.filter.request(client).await?;
     selected.states = states::words(&decision.states);
     decision.finished.narrow(client, &mut selected).await?;
     let mut asked = MailDisposeRequest {
@@ -141,6 +148,8 @@ pub(super) async fn run(
             "forged": reply.forged,
             "shared": reply.shared,
             "shared_ids": reply.shared_ids,
+            "in_transfer": reply.in_transfer,
+            "unknown_nodes": reply.unknown_nodes,
             "domains": reply.domains.unwrap_or_default().first,
             "senders": reply.senders.unwrap_or_default().first,
             "recipients": reply.recipients.unwrap_or_default().first,
@@ -179,6 +188,12 @@ pub(super) async fn run(
         output.lines(&sample_lines(&reply))?;
     }
     output.line(sentence + &left)?;
+    output.lines(&late_transfers(&reply))?;
+    if reply.messages == 0
+        && let Some(hint) = which.filter.hint()
+    {
+        output.line(hint)?;
+    }
     if how == "redeliver" && which.ids.is_empty() && decision.states.contains(&State::Delivered) {
         output.line(
             "Delivered mail is kept only for a domain's --keep-delivered time, or for a day after a change of its primary. \
@@ -192,8 +207,59 @@ async fn dispose(
     client: &mut Client,
     asked: MailDisposeRequest,
 ) -> Result<MailDisposeReply, Failure> {
-    let failed = format!("no mail was {}", participle(&asked.how));
-    client::answer(&failed, client.mail_dispose(asked)).await
+    let done = participle(&asked.how);
+    let action = RunningAction {
+        failed: &format!("no mail was {done}"),
+        done,
+        dry_run: asked.dry_run,
+        repeat: match asked.how.as_str() {
+            "redeliver" => {
+                "run the same command again to finish it; that also selects mail that has been redelivered and is \
+                 finished again"
+            }
+            _ => "run the same command again to finish it",
+        },
+    };
+    let mut reply = MailDisposeReply::default();
+    let take = |page| {
+        reply = page;
+        reply.progress
+    };
+    action.follow(call(client, asked), take).await?;
+    Ok(reply)
+}
+
+/// A node of 0.6.0 sends no progress, only the result.
+async fn call(
+    client: &mut Client,
+    asked: MailDisposeRequest,
+) -> Result<Response<BoxStream<'static, Result<MailDisposeReply, Status>>>, Status> {
+    match client.mail_dispose_steps(asked.clone()).await {
+        Err(status) if status.code() == Code::Unimplemented => {
+            let response = client.mail_dispose(asked).await?;
+            Ok(response.map(|reply| stream::iter([Ok(reply)]).boxed()))
+        }
+        steps => Ok(steps?.map(StreamExt::boxed)),
+    }
+}
+
+/// Says which of the changed messages may still arrive.
+fn late_transfers(reply: &MailDisposeReply) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !reply.in_transfer.is_empty() {
+        lines.push(format!(
+            "{} already being transferred, and may still arrive: {}",
+            count_is(reply.in_transfer.len() as u64, "message"),
+            some_of(&reply.in_transfer, TRANSFERS_NAMED_MAX)
+        ));
+    }
+    if !reply.unknown_nodes.is_empty() {
+        lines.push(format!(
+            "Running transfers of {} are not known. Such mail may still arrive.",
+            output::plain(&reply.unknown_nodes.join(", "))
+        ));
+    }
+    lines
 }
 
 /// Counts the mail in a dry run, and asks for confirmation. Narrows `asked`, so that later mail is not affected.

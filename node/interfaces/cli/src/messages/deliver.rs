@@ -4,8 +4,9 @@ use clap::Args;
 use holdfast_admin_proto::{DeliverReply, DeliverRequest};
 use serde_json::json;
 
-use super::{Filter, check_ids, clock, wanted};
-use crate::client::{self, Client};
+use super::running::RunningAction;
+use super::{Filter, check_ids};
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
@@ -30,21 +31,26 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<(), Failure> {
     check_ids("deliver", &which.ids)?;
-    let now_ms = clock(client, &which.filter).await?;
     let asked = DeliverRequest {
         ids: which.ids,
-        which: Some(wanted(&which.filter, now_ms)),
+        which: Some(which.filter.request(client).await?),
         dry_run: which.dry_run,
         all: which.all,
     };
-    let failed = "delivery was not started";
-    let mut pages = client::pages(failed, client.deliver_pages(asked)).await?;
+    let action = RunningAction {
+        failed: "delivery was not started",
+        done: "scheduled for delivery",
+        dry_run: which.dry_run,
+        repeat: "run the same command again to finish it",
+    };
     let mut reply = DeliverReply::default();
-    while let Some(page) = pages.next(failed).await? {
+    let take = |page: DeliverReply| {
         reply.messages += page.messages;
         reply.paused += page.paused;
         reply.domains.extend(page.domains);
-    }
+        page.progress
+    };
+    action.follow(client.deliver_pages(asked), take).await?;
     if output.is_json() {
         let value = json!({
             "domains": reply.domains,

@@ -213,7 +213,7 @@ fn mail_is_found_and_traced_and_changes_need_a_confirmation() {
     let ran = alone.run(&["mail", "delete", "--from", "spam", "--yes", "--json"]);
     assert_eq!(
         text(&ran.stdout),
-        "{\"schema\":\"holdfast.mail-dispose/v1\",\"bytes\":0,\"domains\":[],\"dry_run\":false,\"forged\":0,\"how\":\"delete\",\"messages\":0,\"recipients\":[],\"senders\":[],\"shared\":0,\"shared_ids\":[],\"without_content\":0}\n"
+        "{\"schema\":\"holdfast.mail-dispose/v1\",\"bytes\":0,\"domains\":[],\"dry_run\":false,\"forged\":0,\"how\":\"delete\",\"in_transfer\":[],\"messages\":0,\"recipients\":[],\"senders\":[],\"shared\":0,\"shared_ids\":[],\"unknown_nodes\":[],\"without_content\":0}\n"
     );
 }
 

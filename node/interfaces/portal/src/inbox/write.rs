@@ -123,7 +123,7 @@ pub(super) async fn send(
         Problem::Wrong(why) | Problem::BadQuery(why) => format!("The message was not sent: {why}."),
         Problem::Unable(why) => format!("Please press Send again in a moment: {why}. The message will not go out twice."),
         Problem::ForeignForm => "The message was not sent: the form is from an earlier link. Look it over, and press Send again.".to_owned(),
-        Problem::NotSignedIn | Problem::NotFound | Problem::TooOften => problem.text(),
+        Problem::NotSignedIn | Problem::NotFound | Problem::TooOften | Problem::Unfinished(..) => problem.text(),
     };
     let files = if fields.files("file").next().is_some() {
         " Choose your files again."

@@ -8,6 +8,7 @@ use holdfast_cluster::membership::Behind;
 use holdfast_decoder::Failed;
 use holdfast_ledger::{KvError, Refusal};
 use holdfast_operations::accounts::NotSignedIn;
+use holdfast_operations::mail_action::ActionError;
 use holdfast_operations::{Error, Fix, Kind};
 use holdfast_system::compute::Busy;
 
@@ -25,6 +26,8 @@ pub(crate) enum Problem {
     Wrong(String),
     /// The request is correct, but cannot be served now.
     Unable(String),
+    /// An action has changed a part of the mail. With the status of its cause, and the whole text.
+    Unfinished(StatusCode, String),
 }
 
 impl From<KvError> for Problem {
@@ -96,6 +99,22 @@ impl From<Error> for Problem {
     }
 }
 
+impl From<ActionError> for Problem {
+    fn from(error: ActionError) -> Self {
+        let changed = error.changed_in_words();
+        let cause = Self::from(error.cause);
+        match (changed, &cause) {
+            (Some(changed), Self::Wrong(why) | Self::Unable(why)) => {
+                let text = format!(
+                    "Only a part is done: {changed}, because {why}. Repeat the action to finish it."
+                );
+                Self::Unfinished(cause.status(), text)
+            }
+            _ => cause,
+        }
+    }
+}
+
 fn text_for_customers(error: &Error) -> String {
     let fix = match (&error.fix, error.reason) {
         (Some(Fix::Advice(fix)), _) => fix,
@@ -146,6 +165,7 @@ impl Problem {
             Self::TooOften => StatusCode::TOO_MANY_REQUESTS,
             Self::BadQuery(_) | Self::Wrong(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::Unable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unfinished(status, _) => *status,
         }
     }
 
@@ -163,6 +183,7 @@ impl Problem {
                     .to_owned()
             }
             Self::BadQuery(why) => format!("{why}."),
+            Self::Unfinished(_, text) => text.clone(),
             Self::Wrong(why) => format!("Nothing was changed: {why}."),
             Self::Unable(why) => {
                 format!("This is not possible now: {why}. All mail is safe. Try again in a moment.")
@@ -196,6 +217,18 @@ pub(crate) fn html(template: &impl Template) -> Result<String, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_action_that_stops_says_how_much_it_has_changed() {
+        let busy = Error::unavailable("n2 is not the leader").with(Fix::TryAgain);
+        for (cause, status) in [(busy, 503), (Refusal::PurgeFirst.into(), 422)] {
+            let problem = Problem::from(ActionError { changed: 12, cause });
+            let text = problem.text();
+            assert_eq!(problem.status(), status);
+            assert!(text.contains("at least 12 messages"), "{text}");
+            assert!(!text.contains("Nothing") && !text.contains("n2"), "{text}");
+        }
+    }
 
     #[test]
     fn an_error_says_once_that_nothing_was_changed() {

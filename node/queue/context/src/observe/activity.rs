@@ -13,6 +13,7 @@ use holdfast_storage::View;
 use parking_lot::Mutex;
 
 use super::blocked::Blocked;
+use super::transfers::Transfers;
 
 /// How many domains a status lists with their next attempt, the earliest first.
 const TRIES_REPORTED_MAX: usize = 256;
@@ -82,11 +83,16 @@ pub struct Activity {
     /// Domains whose primaries refuse XCLIENT or the PROXY header, and why.
     clients_unknown: Mutex<BTreeMap<Domain, String>>,
     blocked: Blocked,
+    transfers: Transfers,
 }
 
 impl Activity {
     pub fn blocked(&self) -> &Blocked {
         &self.blocked
+    }
+
+    pub fn transfers(&self) -> &Transfers {
+        &self.transfers
     }
 
     pub fn accepted(&self) {
@@ -236,6 +242,7 @@ impl Activity {
         status.port_25_reached_ms = self.reached_ms.load(Ordering::Relaxed);
         status.blocked = self.blocked.list();
         if asked.with_tries {
+            status.transfers = self.transfers.list();
             status.tries = self.next_tries(|domain| {
                 let delivered = query::health(view, domain).ok().map(|it| it.last);
                 let reach = query::reach(view, domain).ok().flatten();

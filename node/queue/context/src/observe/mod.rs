@@ -9,6 +9,7 @@ mod log;
 mod ready;
 pub mod supervisor;
 mod traces;
+pub mod transfers;
 
 use std::sync::Arc;
 

@@ -286,6 +286,8 @@ impl DeliveryConnection {
                 return Ok(session);
             }
         };
+        let transfers = state.cluster().activity().transfers();
+        let _listed = transfers.begin(envelope.id, state.domain());
         let mut needs = session.needs(state, job.entry.seq, &envelope);
         if !session.fits(&needs) {
             session = match self.reopen(session, &needs).await {

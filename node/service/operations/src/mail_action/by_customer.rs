@@ -6,7 +6,7 @@ use holdfast_ledger::customers::allowance::{Allowance, Bound};
 use holdfast_ledger::{DISPOSE_MAX, Disposal, KvError, State, query};
 use holdfast_mail::{Domain, MessageId};
 
-use super::{Action, ActionResult, Selection};
+use super::{Action, ActionError, ActionResult, Selection};
 use crate::{Error, Person};
 
 /// The words of the actions, in forms and in the API.
@@ -67,12 +67,11 @@ pub fn run<'a>(
     action: &'a Action,
     domain: &'a Domain,
     selection: Selection,
-) -> BoxFuture<'a, Result<ActionResult, Error>> {
+) -> BoxFuture<'a, Result<ActionResult, ActionError>> {
     Box::pin(async move {
         if action.how == Disposal::Purge && !may_purge(cluster, domain)? {
-            return Err(Error::wrong(
-                "mail can be purged only while the finished mail that is kept is as large as the quota",
-            ));
+            let why = "mail can be purged only while the finished mail that is kept is as large as the quota";
+            return Err(Error::wrong(why).into());
         }
         super::run(cluster, person, action, Some(domain), selection).await
     })

@@ -59,18 +59,14 @@ impl Plan {
             Selection::FittingIds(ids, filter) => (Some(ids), filter),
             Selection::Search(filter) => (None, filter),
         };
-        let filter = MailFilter {
-            states,
-            is_exact: true,
-            ..filter
-        };
+        let filter = MailFilter { states, ..filter };
         let source = match ids {
             Some(ids) => Source::Ids {
                 left: ids.into_iter().collect(),
                 only,
             },
             None => {
-                let search = Search::new(Rights::operator(), filter.clone());
+                let search = Search::for_operator(filter.clone());
                 Source::Search(Box::new(Walk::new(search, only)))
             }
         };
@@ -79,6 +75,14 @@ impl Plan {
             filter,
             source,
         })
+    }
+
+    /// The messages that were searched so far, and about how many there are. Named messages need no search.
+    pub(super) fn progress(&self, view: &dyn KvRead) -> Result<(u64, u64), KvError> {
+        match &self.source {
+            Source::Ids { .. } => Ok((0, 0)),
+            Source::Search(walk) => walk.progress(view),
+        }
     }
 
     /// The commands for the next page. `None`: there are no more pages. Notes in `result` what it selects, and what it
@@ -151,12 +155,12 @@ impl Plan {
             Some(only) if self.how.is_for_finished_mail() => Some(list_owner(view, only)?),
             only => only.clone(),
         };
+        let search = Search::for_operator(self.filter.clone());
         let batch = Metered::new(view);
         let mut selected = Vec::new();
         for id in std::iter::from_fn(|| left.pop_first()).take(DISPOSE_MAX) {
-            let mut rows = rows_of(&batch, self.how, id)?;
+            let mut rows = search.message_rows(&batch, id)?;
             rows.retain(|row| only.as_ref().is_none_or(|only| *only == row.domain));
-            rows.retain(|row| self.filter.fits(row));
             selected.extend(rows);
             if batch.is_full() {
                 break;

@@ -1,3 +1,4 @@
+use holdfast_fixtures::ledger::TestState;
 use holdfast_ledger::{
     AttemptResult, AttemptStatus, Batch, DISPOSE_MAX, MemoryKv, PolicyChange, Primary, Route, Seq,
     Silence, apply_batch, level, query,
@@ -154,9 +155,9 @@ impl World {
     /// As `run`, without a cluster.
     fn run(&mut self, action: &Action, only: Option<&str>, selection: Selection) -> ActionResult {
         let only = only.map(domain);
-        let mut plan = Plan::new(action, only.as_ref(), selection).unwrap();
-        let mut done = ActionResult::default();
-        while let Some(pieces) = plan.next(&self.kv, &mut done).unwrap() {
+        let mut batches = Batches::new(Plan::new(action, only.as_ref(), selection).unwrap());
+        let mut changed = 0;
+        while let Some(pieces) = batches.next(&self.kv).unwrap() {
             for piece in pieces {
                 let planned = piece.messages.len() as u64;
                 let command = action.command(piece);
@@ -168,10 +169,13 @@ impl World {
                     panic!("no reply to Dispose");
                 };
                 assert_eq!(messages, planned, "a dry run has the same number");
-                done.messages += messages;
+                changed += messages;
             }
         }
-        done
+        ActionResult {
+            messages: changed,
+            ..batches.result
+        }
     }
 
     /// The rows of a list, as `state: recipients`.
@@ -220,7 +224,7 @@ fn an_action_spares_the_recipients_that_the_same_list_does_not_show() {
         ..MailFilter::default()
     };
     let by_address = MailFilter {
-        to: "former@".to_owned(),
+        to: "former@".into(),
         ..MailFilter::default()
     };
     for way in 0..4 {
@@ -241,20 +245,20 @@ fn an_action_spares_the_recipients_that_the_same_list_does_not_show() {
 
 fn to(pattern: &str) -> MailFilter {
     MailFilter {
-        to: pattern.to_owned(),
+        to: pattern.into(),
         ..MailFilter::default()
     }
 }
 
 #[test]
-fn in_an_action_a_complete_address_matches_only_itself() {
+fn a_list_and_an_action_select_the_same_mail() {
     let names = [
         "ann@example.org",
         "joann@example.org",
         "ann@example.org.example.org",
     ];
     let from = |pattern: &str| MailFilter {
-        from: pattern.to_owned(),
+        from: pattern.into(),
         ..MailFilter::default()
     };
     for (filter, selected) in [
@@ -272,7 +276,8 @@ fn in_an_action_a_complete_address_matches_only_itself() {
         for name in names {
             world.receive(Proof::Authenticated, &[name]);
         }
-        assert_eq!(world.list(None, filter.clone()).len(), 3, "a list has all");
+        let listed = world.list(None, filter.clone()).len();
+        assert_eq!(listed as u64, selected, "{filter:?}");
         let selection = Selection::Search(filter.clone());
         let done = world.run(&action(Disposal::Hold, &[]), None, selection);
         assert_eq!(done.messages, selected, "{filter:?}");
@@ -542,4 +547,50 @@ fn the_status_counts_all_refused_mail() {
         DomainState::default().brief(&tally, world.now),
         "1103 refused"
     );
+}
+
+/// The messages of each batch that would put all mail on hold.
+fn batches_of(state: &TestState) -> Vec<Vec<MessageId>> {
+    let plan = Plan::new(&action(Disposal::Hold, &[]), None, all()).unwrap();
+    let mut batches = Batches::new(plan);
+    let all = std::iter::from_fn(|| batches.next(&state.kv).unwrap());
+    let messages = |batch: Vec<Piece>| batch.into_iter().flat_map(|it| it.messages).collect();
+    all.map(messages).collect()
+}
+
+#[test]
+fn many_domains_share_a_round_trip() {
+    let mut state = TestState::at_level(level::NEWEST);
+    for name in (0..600).map(|number| format!("d{number}.example")) {
+        state.add(&name);
+        state.accept(&name);
+    }
+    let sizes = Vec::from_iter(batches_of(&state).iter().map(Vec::len));
+    assert_eq!(sizes, [256, 256, 88]);
+}
+
+#[test]
+fn a_long_queue_is_changed_in_its_order_and_in_limited_batches() {
+    let mut state = TestState::at_level(level::NEWEST);
+    state.add("example.org");
+    (0..5_000).for_each(|_| state.accept("example.org"));
+    let batches = batches_of(&state);
+    let sizes = Vec::from_iter(batches.iter().map(Vec::len));
+    assert_eq!(sizes, [2_048, 2_048, 904]);
+    assert!(batches.concat().is_sorted());
+}
+
+#[test]
+fn a_transfer_is_late_only_if_the_action_has_taken_its_message_out_of_the_queue() {
+    let mut world = World::new();
+    let [held, queued] =
+        [(); 2].map(|()| world.receive(Proof::Authenticated, &["joe@example.org"]));
+    world.run(&action(Disposal::Hold, &[]), None, ids(&[held]));
+    let is_late = |selection, id| {
+        let domain = domain("example.org");
+        transfers::is_withdrawn(&world.kv, &selection, State::OnHold, id, &domain).unwrap()
+    };
+    assert!(is_late(all(), held) && is_late(ids(&[held]), held));
+    assert!(!is_late(all(), queued));
+    assert!(!is_late(ids(&[queued]), held));
 }

@@ -19,6 +19,7 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 pub use read::{locate, why_queued};
 pub use reason::{Meaning, Reason, what_reply_means, why_down};
 pub use tried::FailedTries;
+pub(crate) use tried::transfers;
 pub use words::{Reader, Says, common_cause};
 
 #[derive(Clone, Debug)]
@@ -62,14 +63,21 @@ struct Schedule {
     /// A round is open, and waits for a node that has not tried.
     awaits_other_node: bool,
     may_be_fetched: bool,
+    /// A node is transferring the message to the server of the recipient's domain.
+    is_in_transfer: bool,
     /// Why the sender would not learn of a failure.
     silence: Option<Silence>,
 }
 
 impl Message {
-    /// Adds what only the nodes know: failed connections, and the time of the next one. The ledger records no outage of
-    /// an external server.
+    /// Adds what only the nodes know: running transfers, failed connections, and the time of the next one. The ledger
+    /// records no outage of an external server.
     pub fn add_attempts(&mut self, reports: &[NodeReport]) {
+        for (id, domain) in transfers(reports) {
+            if id == self.id {
+                self.add_transfer(&domain);
+            }
+        }
         for to in &mut self.recipients {
             if let Some(tried) = to
                 .domain
@@ -78,6 +86,21 @@ impl Message {
             {
                 to.add_attempts(&tried);
             }
+        }
+    }
+
+    /// A transfer is for the domain's queued recipients. If none is left, it began before a person stopped them.
+    fn add_transfer(&mut self, domain: &Domain) {
+        let is_in = |to: &Recipient, states: &[State]| {
+            to.domain.as_ref() == Some(domain) && to.state.is_some_and(|it| states.contains(&it))
+        };
+        let states: &[State] = if self.recipients.iter().any(|to| is_in(to, &[State::Queued])) {
+            &[State::Queued]
+        } else {
+            &[State::OnHold, State::Deleted]
+        };
+        for to in &mut self.recipients {
+            to.schedule.is_in_transfer |= is_in(to, states);
         }
     }
 }

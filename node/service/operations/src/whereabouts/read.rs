@@ -100,6 +100,7 @@ impl MailRow {
         };
         let replies = query::replies(view, domain, (self.state, self.seq))?;
         let schedule = Schedule {
+            is_in_transfer: false,
             since: self.received_at,
             retry_at: entry.retry_at,
             expires_at: self.expires_at(&policy),

@@ -247,3 +247,28 @@ something new | has not accepted the message";
         "cannot be reached"
     );
 }
+
+#[test]
+fn a_message_in_transfer_does_not_wait_and_may_arrive_despite_a_hold() {
+    let (mut state, id) = queued();
+    let said = |state: &TestState| {
+        let rights = crate::mail_search::Rights::operator();
+        let mut message = locate(&state.kv, &rights, id, state.now).unwrap().unwrap();
+        message.add_transfer(&domain(NAME));
+        message.recipients[0].says(Reader::Operator, state.now)
+    };
+    assert_eq!(
+        said(&state).sentence,
+        "Queued for 6 minutes, and being transferred to the customer's server."
+    );
+    state.enter(Command::Dispose {
+        domain: domain(NAME),
+        how: Disposal::Hold,
+        messages: vec![id],
+        queued: false,
+        by: "olga".to_owned(),
+        states: Vec::new(),
+    });
+    let next = said(&state).next;
+    assert!(next.contains("it may still arrive"), "{next}");
+}

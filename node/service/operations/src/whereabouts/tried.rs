@@ -1,9 +1,16 @@
-//! Failed connections to a domain's server. Each node keeps its own in memory.
+//! Failed connections to a domain's server, and running transfers. Each node keeps its own in memory.
 
 use std::collections::HashMap;
 
 use holdfast_cluster::{NodeReport, now};
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, MessageId};
+
+/// The messages that the nodes are transferring, each with the domain of its queue.
+pub(crate) fn transfers(reports: &[NodeReport]) -> impl Iterator<Item = (MessageId, Domain)> {
+    let answers = reports.iter().flat_map(|report| &report.status);
+    let all = answers.flat_map(|status| &status.transfers);
+    all.filter_map(|it| MessageId::from_bytes(&it.message).zip(Domain::parse(&it.domain).ok()))
+}
 
 /// The tries of all nodes to reach a domain's primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

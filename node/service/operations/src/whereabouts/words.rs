@@ -80,7 +80,11 @@ impl Recipient {
         if let Some(says) = wording.discreet_sentence() {
             return says;
         }
-        let mut next = vec![wording.next_step(), wording.expiry()];
+        let mut next = vec![
+            wording.late_transfer(),
+            wording.next_step(),
+            wording.expiry(),
+        ];
         let mut warning = String::new();
         if reader != Reader::Sender {
             next.extend([wording.notification(), wording.copy()]);
@@ -119,6 +123,9 @@ impl Wording<'_> {
             Says::with_reason(state.to_owned(), &timeless, &format!("because {because}"))
         };
         match self.to.reason {
+            _ if self.is_being_delivered() => {
+                self.queued_and(&format!("and being transferred to {}", self.server()))
+            }
             Reason::Untried => self.queued_and("and waiting for its turn"),
             stopped @ (Reason::Paused { .. }
             | Reason::Moved
@@ -184,7 +191,19 @@ impl Wording<'_> {
         Says::with_reason(state, &timeless, &format!("because {because}"))
     }
 
+    fn is_being_delivered(&self) -> bool {
+        self.to.schedule.is_in_transfer && self.to.state == Some(State::Queued)
+    }
+
+    fn late_transfer(&self) -> Option<String> {
+        let is_late = self.to.schedule.is_in_transfer && !self.is_being_delivered();
+        is_late.then(|| "Its transfer had already begun, so it may still arrive.".to_owned())
+    }
+
     fn next_step(&self) -> Option<String> {
+        if self.is_being_delivered() {
+            return None;
+        }
         let schedule = &self.to.schedule;
         let retry = match schedule.retry_at.filter(|at| *at > self.now) {
             Some(at) => format!("The next try is in {}.", self.until(at)),

@@ -31,6 +31,8 @@ impl Button {
             Action::EndPause(domain) => ("end-pause", "End the pause", domain.as_str(), None),
             Action::Hold(id, domain) => ("hold", "Hold", domain.as_str(), Some(*id)),
             Action::Release(id, domain) => ("release", "Release", domain.as_str(), Some(*id)),
+            Action::Retry(id, domain) => ("retry", "Retry", domain.as_str(), Some(*id)),
+            Action::RetryAll(domain) => ("retry-all", "Retry refused mail", domain.as_str(), None),
             Action::Drain(node) => ("drain", "Drain", node.as_str(), None),
             Action::Undrain(node) => ("undrain", "Undrain", node.as_str(), None),
             Action::Unlock(account) => ("unlock", "Unlock", account.as_str(), None),
@@ -85,6 +87,7 @@ fn fitting(
         actions.extend(Action::for_queue(view, domain)?);
     }
     let fits = |how: Disposal| states.iter().any(|state| how.states().contains(state));
+    actions.extend(fits(Disposal::Requeue).then(|| Action::Retry(id, domain.clone())));
     actions.extend(fits(Disposal::Hold).then(|| Action::Hold(id, domain.clone())));
     let is_releasable = fits(Disposal::Release) && !query::is_damaged(view, id)?;
     actions.extend(is_releasable.then(|| Action::Release(id, domain.clone())));
@@ -112,7 +115,10 @@ mod tests {
             of(&state, State::Queued)[..],
             [Action::Deliver(_), Action::Hold(..)]
         ));
-        assert!(matches!(of(&state, State::Refused)[..], [Action::Hold(..)]));
+        assert!(matches!(
+            of(&state, State::Refused)[..],
+            [Action::Retry(..), Action::Hold(..)]
+        ));
         assert!(matches!(
             of(&state, State::OnHold)[..],
             [Action::Release(..)]

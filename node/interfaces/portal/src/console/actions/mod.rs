@@ -17,7 +17,8 @@ use holdfast_ledger::{Disposal, KvError, KvRead, Role, query};
 use holdfast_mail::{Domain, MessageId};
 use holdfast_operations::accounts::change::{self, Change};
 use holdfast_operations::domains::names;
-use holdfast_operations::mail_action::{self, Selection};
+use holdfast_operations::mail_action::{self, LateTransfers, Selection};
+use holdfast_operations::mail_search::MailFilter;
 use holdfast_operations::maintenance::name_use::{NameUse, Zones};
 use holdfast_operations::maintenance::{drain, find_node};
 use holdfast_operations::self_service::DomainActor;
@@ -38,6 +39,8 @@ pub(super) enum Action {
     EndPause(Domain),
     Hold(MessageId, Domain),
     Release(MessageId, Domain),
+    Retry(MessageId, Domain),
+    RetryAll(Domain),
     Drain(String),
     Undrain(String),
     Unlock(String),
@@ -56,6 +59,8 @@ impl Action {
             "end-pause" => Self::EndPause(names::current_record(cluster, name).await?.name),
             "hold" => Self::Hold(id()?, queue()?),
             "release" => Self::Release(id()?, queue()?),
+            "retry" => Self::Retry(id()?, queue()?),
+            "retry-all" => Self::RetryAll(queue()?),
             "drain" => Self::Drain(name.to_owned()),
             "undrain" => Self::Undrain(name.to_owned()),
             "unlock" => Self::Unlock(name.to_owned()),
@@ -76,14 +81,24 @@ impl Action {
         Ok((!policy.signed_in_only).then(|| Self::Deliver(domain.clone())))
     }
 
+    /// The action that tries a domain's refused mail again. `None`: it has none.
+    pub(super) fn for_refused_mail(
+        view: &dyn KvRead,
+        domain: &Domain,
+    ) -> Result<Option<Self>, KvError> {
+        let has_some = !query::refused(view, domain, 1)?.is_empty();
+        Ok(has_some.then(|| Self::RetryAll(domain.clone())))
+    }
+
     /// The page that shows the result.
     fn page(&self) -> String {
         match self {
             Self::Deliver(domain)
+            | Self::RetryAll(domain)
             | Self::Check(domain)
             | Self::Pause(domain)
             | Self::EndPause(domain) => domain_page::link(domain.as_str()),
-            Self::Hold(id, _) | Self::Release(id, _) => page_of_message(*id),
+            Self::Hold(id, _) | Self::Release(id, _) | Self::Retry(id, _) => page_of_message(*id),
             Self::Drain(node) | Self::Undrain(node) => nodes::link(node),
             Self::Unlock(account) => format!("/accounts?q={}", encoded(account)),
         }
@@ -99,13 +114,24 @@ pub(super) fn confirmation(query: &str) -> Option<&'static str> {
     let verb = query.split('&').find_map(|it| it.strip_prefix("done="))?;
     Some(match verb {
         "deliver" => {
-            "Delivery was started for all queued mail of the domain. Mail stays queued until the server accepts it."
+            "Delivery was started for all queued mail of the domain. Mail stays queued until the server accepts it. \
+             Refused mail and mail on hold are not included."
         }
-        "nothing" => "No mail is queued for the domain.",
+        "nothing" => {
+            "No mail of the domain is waiting for delivery. Refused mail needs Retry, and mail on hold needs Release."
+        }
         "pause" => "Delivery was paused.",
         "end-pause" => "The pause was ended.",
         "hold" => "The message was put on hold.",
+        "hold-late" => {
+            "The message was put on hold, but its transfer had already begun. It may still arrive."
+        }
+        "hold-unsure" => {
+            "The message was put on hold. A node did not say what it is transferring, so the message may still arrive."
+        }
         "release" => "The message was released.",
+        "retry" => "The message was queued again.",
+        "retry-all" => "The refused mail of the domain was queued again.",
         "drain" => "The node accepts no new mail.",
         "undrain" => "The node was undrained.",
         "unlock" => "The account was unlocked.",
@@ -142,9 +168,18 @@ pub(super) async fn run(
                 .end_pause()
                 .await?
         }
-        Action::Hold(id, domain) => dispose(cluster, person, Disposal::Hold, *id, domain).await?,
+        Action::Hold(id, domain) => done = hold(cluster, person, *id, domain).await?,
         Action::Release(id, domain) => {
-            dispose(cluster, person, Disposal::Release, *id, domain).await?
+            let message = Selection::Ids(vec![*id]);
+            dispose(cluster, person, Disposal::Release, domain, message).await?
+        }
+        Action::Retry(id, domain) => {
+            let message = Selection::Ids(vec![*id]);
+            dispose(cluster, person, Disposal::Requeue, domain, message).await?
+        }
+        Action::RetryAll(domain) => {
+            let all = Selection::Search(MailFilter::default());
+            dispose(cluster, person, Disposal::Requeue, domain, all).await?
         }
         Action::Drain(node) => drain::set(cluster, person, find_node(cluster, node)?, true).await?,
         Action::Undrain(node) => {
@@ -168,12 +203,31 @@ pub(super) async fn run(
     Ok(Redirect::to(&format!("{page}{separator}done={done}")).into_response())
 }
 
+/// Returns the word for the [`confirmation`].
+async fn hold(
+    cluster: &Cluster,
+    person: &Person,
+    id: MessageId,
+    domain: &Domain,
+) -> Result<&'static str, Error> {
+    let message = Selection::Ids(vec![id]);
+    dispose(cluster, person, Disposal::Hold, domain, message.clone()).await?;
+    let late = LateTransfers::find(cluster, Disposal::Hold, Some(domain), &message).await?;
+    Ok(if !late.messages.is_empty() {
+        "hold-late"
+    } else if !late.unknown_nodes.is_empty() {
+        "hold-unsure"
+    } else {
+        "hold"
+    })
+}
+
 async fn dispose(
     cluster: &Cluster,
     person: &Person,
     how: Disposal,
-    id: MessageId,
     domain: &Domain,
+    selection: Selection,
 ) -> Result<(), Error> {
     let action = mail_action::Action {
         how,
@@ -182,16 +236,10 @@ async fn dispose(
         dry_run: false,
     };
     cluster.read_barrier().await;
-    let done = mail_action::run(
-        cluster,
-        person,
-        &action,
-        Some(domain),
-        Selection::Ids(vec![id]),
-    )
-    .await?;
+    let done = mail_action::run(cluster, person, &action, Some(domain), selection).await?;
     if done.messages == 0 {
-        let error = Error::conflict("the message's state has changed in the meantime").unchanged();
+        let error =
+            Error::conflict("the state of the mail has changed in the meantime").unchanged();
         return Err(error.operator_fix("go back, and reload its page"));
     }
     Ok(())
