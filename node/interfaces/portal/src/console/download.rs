@@ -20,7 +20,7 @@ use super::session::{Posted, SignedIn};
 use crate::reading::files::download;
 
 #[derive(Template)]
-#[template(path = "console/download.html")]
+#[template(path = "console/actions/download.html")]
 pub(super) struct DownloadButton {
     /// The session's CSRF token.
     key: String,
