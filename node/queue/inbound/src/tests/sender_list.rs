@@ -65,12 +65,12 @@ async fn a_blocked_client_is_not_passed_through_to_the_primary() {
     let (node, primary) = passing().await;
     list(&node, None, "198.51.100.0/24", false).await;
     let sessions = Sessions::on_node(&node, &[]);
-    let reply = send(&sessions, FORGER, "", "hello").await;
+    let reply = send(&sessions, FORGER, "ann@a.example", "hello").await;
     assert!(
         reply.starts_with("RCPT: 550 5.7.1 mail from 198.51.100.0/24 is blocked for all domains"),
         "{reply}"
     );
-    let reply = send(&sessions, "127.0.0.1", "", "hello").await;
+    let reply = send(&sessions, "127.0.0.1", "ann@a.example", "hello").await;
     assert!(reply.starts_with("250"), "{reply}");
     assert_eq!(primary.accepted().len(), 1);
     node.close().await;

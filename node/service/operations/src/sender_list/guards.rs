@@ -1,6 +1,7 @@
 //! Refuses the entries that would hit nearly everyone's mail, and warns of those that may surprise.
 
 use std::collections::HashSet;
+use std::net::{IpAddr, SocketAddr};
 use std::slice;
 
 use holdfast_context::Cluster;
@@ -63,17 +64,31 @@ pub(super) async fn refuse_own_nodes(
     if !(senders.iter()).any(|it| matches!(it, ListedSender::Network(_))) {
         return Ok(());
     }
-    for node in Published::look_up(cluster).await.nodes {
+    for (node, address) in node_addresses(cluster).await {
         let has_node = |sender: &&ListedSender| match sender {
-            ListedSender::Network(network) => node.addresses.iter().any(|it| network.contains(*it)),
+            ListedSender::Network(network) => network.contains(address),
             _ => false,
         };
         if let Some(sender) = senders.iter().find(has_node) {
-            let why = format!("{sender} includes an address of the node {}", node.host);
+            let why = format!("{sender} includes {address}, an address of the node {node}");
             return Err(Error::wrong(why).unchanged());
         }
     }
     Ok(())
+}
+
+/// The addresses that the nodes send from, and those of their listeners, which are known without the DNS.
+async fn node_addresses(cluster: &Cluster) -> Vec<(String, IpAddr)> {
+    let mut all = Vec::new();
+    for member in cluster.members() {
+        let listeners = [&member.smtp_address, &member.cluster_address];
+        let sockets = listeners.map(|it| it.parse::<SocketAddr>().ok());
+        all.extend((sockets.iter().flatten()).map(|it| (member.smtp_name.clone(), it.ip())));
+    }
+    for node in Published::look_up(cluster).await.nodes {
+        all.extend(node.addresses.iter().map(|it| (node.host.clone(), *it)));
+    }
+    all
 }
 
 pub(super) fn warnings(

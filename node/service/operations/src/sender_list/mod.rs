@@ -224,7 +224,7 @@ impl SenderChange {
 fn describe(sender: &ListedSender) -> String {
     match sender {
         ListedSender::Address(_) => sender.to_string(),
-        ListedSender::Domain(_) => format!("{sender} and its subdomains"),
+        ListedSender::Domain(_) => format!("{sender} (with subdomains)"),
         ListedSender::Network(_) => format!("clients at {sender}"),
     }
 }

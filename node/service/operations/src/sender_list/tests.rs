@@ -86,6 +86,7 @@ fn patterns_and_slips_are_refused_with_their_reason() {
         ("*@spam.example", "pattern"),
         ("*.spam.example", "pattern"),
         ("/^spam/", "pattern"),
+        ("\"^a\"@spam.example", "pattern"),
         (".+@spam.example", "pattern"),
         ("spam\\.example", "pattern"),
         ("<>", "null sender"),

@@ -15,27 +15,34 @@ pub(super) fn parse(typed: &str) -> Result<ListedSender, Error> {
         let why = "the null sender cannot be listed, because all bounces have it";
         return Err(Error::wrong(why).operator_fix("name the clients' network"));
     }
-    // Addresses may contain these characters, but a person who types them means a pattern.
-    if text.contains(['*', '\\']) || text.starts_with(['/', '^', '.']) && !is_subdomains(text) {
-        let why = format!("{typed:?} is a pattern, and the sender list has none");
-        let fix = "name an address, a network, or a domain, which includes its subdomains";
-        return Err(Error::wrong(why).operator_fix(fix));
-    }
-    let sender = match text.trim_start_matches('@') {
-        address if address.contains('@') => {
-            let address = Address::parse(address, true).ok();
-            address.as_ref().map(ListedSender::of_address)
-        }
-        name => match network(name)? {
-            Some(network) => Some(ListedSender::Network(network)),
-            None => domain(name).map(ListedSender::Domain),
-        },
+    refuse_pattern(text)?;
+    let name = text.strip_prefix('@').unwrap_or(text);
+    let sender = if name.contains('@') {
+        let address = Address::parse(text, true).ok();
+        address.as_ref().map(ListedSender::of_address)
+    } else if let Some(network) = network(name)? {
+        Some(ListedSender::Network(network))
+    } else {
+        domain(name).map(ListedSender::Domain)
     };
-    sender.ok_or_else(|| {
+    let sender = sender.ok_or_else(|| {
         Error::wrong(format!(
             "{typed:?} is not an address, a domain or a network, such as ann@example.org, example.org or 192.0.2.0/24"
         ))
-    })
+    })?;
+    // Quotes can hide a pattern, and the entry could then not be removed by the text that the list shows.
+    refuse_pattern(&sender.to_string())?;
+    Ok(sender)
+}
+
+/// Addresses may contain these characters, but a person who types them means a pattern.
+fn refuse_pattern(text: &str) -> Result<(), Error> {
+    if text.contains(['*', '\\']) || text.starts_with(['/', '^', '.']) && !is_subdomains(text) {
+        let why = format!("{text:?} is a pattern, and the sender list has none");
+        let fix = "name an address, a network, or a domain, which includes its subdomains";
+        return Err(Error::wrong(why).operator_fix(fix));
+    }
+    Ok(())
 }
 
 /// Postfix's access tables have `.example.org` for the subdomains of a domain.
