@@ -344,7 +344,7 @@ fn the_name_of_an_old_backup_is_in_the_certificate_once_it_leads_to_a_node() {
         let tlsa = show(&sandbox, "n1")["tlsa"].to_string();
         assert!(tlsa.contains(&format!("_25._tcp.{OLD}. TLSA")), "{tlsa}");
 
-        assert!(order(&["--mx-name", ""]).status.success());
+        assert!(order(&["--mx-name", "none"]).status.success());
         wait_for_names(false);
     });
 }

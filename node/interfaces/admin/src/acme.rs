@@ -51,7 +51,7 @@ pub(super) async fn set(call: &Call, request: wire::AcmeSetRequest) -> Result<wi
     Ok(wire::Empty {})
 }
 
-/// The names in A-labels and lower case, sorted. An empty text is no name.
+/// The names in A-labels and lower case, sorted. The word `none` stands for an empty list.
 fn mx_names_from(asked: &[String]) -> Result<Vec<String>, Error> {
     let parse = |text: &String| {
         let name = Domain::parse(text).ok().filter(|it| !it.is_literal());
@@ -64,7 +64,7 @@ fn mx_names_from(asked: &[String]) -> Result<Vec<String>, Error> {
                 ))
             })
     };
-    let names = asked.iter().filter(|it| !it.is_empty()).map(parse);
+    let names = asked.iter().filter(|it| *it != "none").map(parse);
     let names = names.collect::<Result<BTreeSet<_>, _>>()?;
     if names.len() > ACME_NAMES_MAX {
         return Err(Error::wrong(format!(

@@ -35,7 +35,7 @@ pub(crate) enum Acme {
         #[arg(long = "contact", value_name = "URL")]
         contacts: Vec<String>,
         /// A further name in MX records that resolves to nodes, such as that of an old backup MX; can be repeated.
-        /// Without this option the names stay as they are, and '' removes them
+        /// Without this option the names stay as they are, and `none` removes them
         #[arg(long = "mx-name", value_name = "HOST")]
         mx_names: Vec<String>,
         /// Agree to the authority's terms of service, for all orders
