@@ -13,7 +13,10 @@ const RECOVERY_MS: u64 = 40_000;
 
 /// A cluster in which only the self-tests write.
 fn idle_cluster(seed: u64) -> Simulation {
-    Simulation::begin(&template(), seed, |_, _| {}).settle()
+    let mut simulation = Simulation::begin(&template(), seed, |_, _| {}).settle();
+    // The nodes were stopped since the template was made, an hour ago.
+    assert_eq!(found_after(&mut simulation, 0).len(), 1);
+    simulation
 }
 
 /// Lets `ms` pass, and takes what the nodes have found.
