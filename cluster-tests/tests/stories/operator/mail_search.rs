@@ -44,9 +44,14 @@ fn a_described_message_is_found_at_any_node_and_only_admins_see_its_subject() {
             assert_eq!(has_note, !sees_subjects, "{role}");
         }
 
-        // Only the node that accepted a message knows its Message-ID.
+        // Without the history of the node that accepted the message, the headers of queued mail are read.
         sandbox.kill("n2");
         let ran = sandbox.ask("n1", &["mail", "list", "--search", PASTED]);
+        let listed = String::from_utf8_lossy(&ran.stdout);
+        assert!(
+            listed.contains(SUBJECT) && !listed.contains("Lunch"),
+            "{listed}"
+        );
         let said = String::from_utf8_lossy(&ran.stderr);
         assert!(said.contains("n2 did not answer"), "{said}");
     });

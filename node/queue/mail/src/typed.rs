@@ -35,14 +35,17 @@ pub fn bare(typed: &str) -> &str {
 
 /// The id in a pasted `Message-ID:` line, without angle brackets. `None`: the text is no such line.
 pub fn message_id_line(typed: &str) -> Option<&str> {
-    strip_prefix(typed.trim_start(), "message-id:").map(|_| bare(typed))
+    field_value(typed, "message-id:").map(|_| bare(typed))
 }
 
-/// The value of a pasted header field such as `Subject: Invoice`. Any other text is only trimmed.
-pub fn without_field_name(typed: &str) -> &str {
-    let typed = typed.trim();
-    let value = FIELD_NAMES.iter().find_map(|it| strip_prefix(typed, it));
-    value.map_or(typed, str::trim_start)
+/// The value of a pasted header field such as `Subject: Invoice`, if it has this name. `name` ends with the colon.
+pub fn field_value<'a>(typed: &'a str, name: &str) -> Option<&'a str> {
+    strip_prefix(typed.trim(), name).map(str::trim_start)
+}
+
+fn without_field_name(typed: &str) -> &str {
+    let value = FIELD_NAMES.iter().find_map(|it| field_value(typed, it));
+    value.unwrap_or(typed.trim())
 }
 
 /// The address in a link such as `mailto:a@b?subject=Hi`. Any other text is returned unchanged.
@@ -74,7 +77,7 @@ enum Shape {
     Beginning(String),
     /// `@example.org` means this domain and its subdomains.
     AtDomain(Domain),
-    /// `example.org` is a domain, but `ann.lee` is part of a local part.
+    /// `example.org` is a domain, but `ann.lee` is a local part.
     DomainOrLocal(Domain),
     /// `sales@`, `@example` or `ann`
     Part(String),
@@ -129,7 +132,9 @@ impl AddressPattern {
             }
             Shape::Beginning(start) => address.to_lowercase().starts_with(start),
             Shape::AtDomain(domain) => is_within(host, domain),
-            Shape::DomainOrLocal(name) => is_within(host, name) || has_part(local, name.as_str()),
+            Shape::DomainOrLocal(name) => {
+                is_within(host, name) || local.eq_ignore_ascii_case(name.as_str())
+            }
             Shape::Part(part) => has_part(address, part),
         }
     }

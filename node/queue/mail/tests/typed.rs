@@ -34,9 +34,10 @@ fn a_pattern_matches_what_it_names_and_nothing_that_only_looks_like_it() {
         "ann@notacme.test",
         "Ann.Lee@xn--grn-ioa.test",
         "",
+        "bounce-ann=acme.test@lists.example",
     ];
     for (typed, expected) in [
-        ("", &[0, 1, 2, 3, 4, 5, 6][..]),
+        ("", &[0, 1, 2, 3, 4, 5, 6, 7][..]),
         ("Ann <ANN@acme.test.>", &[0]),
         ("@acme.test", &[0, 1, 2]),
         ("ACME.test", &[0, 1, 2]),
@@ -110,7 +111,7 @@ fn no_text_becomes_an_empty_condition() {
         let len = 1 + draw(6);
         let text: String = (0..len).map(|_| PIECES[draw(PIECES.len())]).collect();
         assert!(text.contains(bare(&text)), "{text:?}");
-        assert!(!AddressPattern::new(&text).matches("x@y.example") || "@.".contains(bare(&text)));
+        assert!(!AddressPattern::new(&text).matches("x@y.org") || "@.".contains(bare(&text)));
         assert!(!AddressPattern::new(&text).is_empty(), "{text:?}");
     }
 }

@@ -26,8 +26,9 @@ pub fn look_up<'a>(
 ) -> BoxFuture<'a, Result<DescribedMail, Error>> {
     Box::pin(async move {
         let mut found = DescribedMail::default();
-        let has_words = MailDescription::of_operator(typed, BTreeSet::new())?.has_words();
-        if has_words && !Rights::shows_subjects_to(role) {
+        let sees_subjects = Rights::shows_subjects_to(role);
+        let description = MailDescription::of_operator(typed, sees_subjects, BTreeSet::new())?;
+        if description.may_be_in_subject() && !sees_subjects {
             let why = "Subjects are not searched, because that needs the role admin.";
             found.unsearched.push(why.to_owned());
         }
@@ -43,9 +44,11 @@ pub fn look_up<'a>(
         let events = reply.story.iter().filter(|it| it.header_id == header_id);
         found.identified = events.filter_map(|it| it.id.parse().ok()).collect();
         let gaps = trace::gaps(&reply, "search for the sender or the subject");
-        if !gaps.is_empty() {
+        // Each history has a beginning, which matters only if the message was not found.
+        let may_miss_mail = found.identified.is_empty() || !reply.silent.is_empty();
+        if may_miss_mail && !gaps.is_empty() {
             found.unsearched.push(format!(
-                "A Message-ID is looked up in the nodes' histories: {}. A search for the sender or the subject needs no history.",
+                "The search for the Message-ID may miss mail: {}.",
                 gaps.join("; ")
             ));
         }

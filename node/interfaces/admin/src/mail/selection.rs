@@ -12,7 +12,7 @@ use holdfast_operations::Error;
 use holdfast_operations::domains::by_primary::PrimarySelector;
 use holdfast_operations::domains::names;
 use holdfast_operations::mail_search::{
-    MailDescription, MailFilter, Rights, Search, State, Walk, parse_state,
+    MailDescription, MailFilter, Rights, Search, State, Walk, parse_state, with_hosts,
 };
 use holdfast_reports::described_mail;
 use holdfast_reports::trace::message_id;
@@ -22,7 +22,7 @@ use crate::Call;
 
 pub(crate) struct MailSelection {
     pub(crate) filter: MailFilter,
-    /// The domain that the request is limited to.
+    /// The only domain whose mail is read. A domain with hosts is in the filter instead.
     pub(crate) only: Option<Domain>,
 }
 
@@ -40,12 +40,13 @@ pub(crate) async fn select(
     let ago = |ms: u64| (ms > 0).then(|| Timestamp(now().0.saturating_sub(ms)));
     let seen = (which.received_before_ms > 0).then_some(Timestamp(which.received_before_ms));
     let states = which.states.iter().map(|word| state_from_wire(word));
+    let with_subject = Rights::shows_subjects_to(call.role);
     let mut filter = MailFilter {
         states: states.collect::<Result<_, _>>()?,
         from: AddressPattern::new(&which.from),
         to: AddressPattern::new(&which.to),
-        description: description(which)?,
-        with_subject: Rights::shows_subjects_to(call.role),
+        description: description(which, with_subject)?,
+        with_subject,
         client: client(&which.client)?,
         domains: None,
         received_before: [seen, ago(which.older_than_ms)].into_iter().flatten().min(),
@@ -63,6 +64,7 @@ pub(crate) async fn select(
         filter.domains = Some(Arc::new(domains.into_iter().collect()));
     }
     let only = known_domain(&cluster, &which.domain).await?;
+    let (filter, only) = with_hosts(&cluster, filter, only).await?;
     Ok(MailSelection { filter, only })
 }
 
@@ -107,12 +109,19 @@ fn state_from_wire(word: &str) -> Result<State, Error> {
     }
 }
 
-fn description(which: &wire::MailListRequest) -> Result<MailDescription, Error> {
+fn description(
+    which: &wire::MailListRequest,
+    with_subject: bool,
+) -> Result<MailDescription, Error> {
     if which.search.is_empty() {
         return Ok(MailDescription::default());
     }
     let identified = which.identified.iter().map(|id| message_id(id));
-    MailDescription::of_operator(&which.search, identified.collect::<Result<_, _>>()?)
+    MailDescription::of_operator(
+        &which.search,
+        with_subject,
+        identified.collect::<Result<_, _>>()?,
+    )
 }
 
 fn client(text: &str) -> Result<Option<Network>, Error> {

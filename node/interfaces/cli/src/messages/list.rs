@@ -94,7 +94,12 @@ pub(super) async fn run(
             output.json("mail/v1", &as_json(&mail))?;
         } else {
             listed += 1;
-            output.lines(&table.add(as_row(&mail, &wanted)))?;
+            let lines = table.add(as_row(&mail, &wanted));
+            output.lines(&lines)?;
+            // Printed rows show the progress, and a line about it would break the table.
+            if !lines.is_empty() {
+                last_progress = Instant::now();
+            }
         }
     }
     if output.is_json() {

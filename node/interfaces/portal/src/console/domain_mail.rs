@@ -11,7 +11,7 @@ use holdfast_ledger::{KvError, KvRead, Role};
 use holdfast_mail::Timestamp;
 use holdfast_operations::domains::names;
 use holdfast_operations::mail_search::{
-    MailDescription, MailFilter, MailRow, Rights, Search, Stage, Walk, all_states,
+    MailDescription, MailFilter, MailRow, Rights, Search, Stage, Walk, all_states, with_hosts,
 };
 use holdfast_operations::{Error, whereabouts};
 use holdfast_reports::trace::Case;
@@ -69,11 +69,11 @@ pub(super) async fn show(
     let mut notes = Vec::new();
     if !typed.trim().is_empty() {
         let described = described_mail::look_up(cluster, role, &typed).await?;
-        filter.description = MailDescription::of_operator(&typed, described.identified)?;
+        filter.description =
+            MailDescription::of_operator(&typed, filter.with_subject, described.identified)?;
         notes = described.unsearched;
     }
-    let search = Search::for_operator(filter);
-    let found = find(cluster, domain.as_str(), search, ROWS_MAX).await?;
+    let found = find(cluster, domain.as_str(), filter, ROWS_MAX).await?;
     if !found.is_complete {
         let note = "The search has stopped before the end of the mail, so more may match. Add words, or run holdfast mail list --search.";
         notes.push(note.to_owned());
@@ -89,14 +89,15 @@ pub(super) async fn show(
     })
 }
 
-/// The first rows that the search finds: open mail and then finished mail, the oldest first.
+/// The first rows that fit the filter: open mail and then finished mail, the oldest first.
 pub(super) async fn find(
     cluster: &Cluster,
     domain: &str,
-    search: Search,
+    filter: MailFilter,
     limit: usize,
 ) -> Result<FoundMail, Error> {
-    let mut walk = Walk::new(search, Some(names::parse(cluster, domain)?));
+    let (filter, only) = with_hosts(cluster, filter, Some(names::parse(cluster, domain)?)).await?;
+    let mut walk = Walk::new(Search::for_operator(filter), only);
     let until = Instant::now() + SEARCH_TIME_MAX;
     let mut mail = Vec::new();
     let mut is_at_end = false;

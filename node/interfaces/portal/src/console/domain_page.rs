@@ -13,7 +13,7 @@ use holdfast_mail::address::to_unicode;
 use holdfast_operations::domains::explain::{REFUSED_MAX, Units};
 use holdfast_operations::domains::state::{self, Audience};
 use holdfast_operations::domains::summary::{Stage, Summary};
-use holdfast_operations::mail_search::Search;
+use holdfast_operations::mail_search::MailFilter;
 use holdfast_operations::whereabouts;
 use holdfast_reports::{domain as report, plain};
 
@@ -76,8 +76,8 @@ pub(super) async fn show(
     let rows = match domain.open.messages {
         0 => Vec::new(),
         _ => {
-            let search = Search::open_for_operator();
-            let found = domain_mail::find(&console.cluster, &name, search, ROWS_MAX).await?;
+            let open = MailFilter::default();
+            let found = domain_mail::find(&console.cluster, &name, open, ROWS_MAX).await?;
             found.rows
         }
     };

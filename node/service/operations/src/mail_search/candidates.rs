@@ -57,12 +57,16 @@ impl Scan {
     pub(super) fn step(
         mut self,
         view: &dyn KvRead,
-        filter: &MailFilter,
+        search: &Search,
         only: Option<&Domain>,
     ) -> Result<(Progress, u64), KvError> {
-        let (heads, next) = query::envelope_heads(view, self.after, LOOKED_AT_MAX)?;
+        let (mut heads, next) = query::envelope_heads(view, self.after, LOOKED_AT_MAX)?;
         self.looked_at += heads.len() as u64;
-        for head in heads.iter().filter(|head| filter.may_fit(head)) {
+        // The progress shows how many envelopes fit, so a hidden subject must not count here either.
+        for summary in heads.iter_mut().filter_map(|head| head.summary.as_mut()) {
+            search.rights.hide_subject(summary);
+        }
+        for head in heads.iter().filter(|head| search.filter.may_fit(head)) {
             self.fitting += 1;
             if self.fitting > FITTING_MAX {
                 return Ok((Progress::GivenUp, 0));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_mail::MessageId;
-use holdfast_mail::typed::{bare, message_id_line};
+use holdfast_mail::typed::{bare, field_value, message_id_line};
 
 use super::words::{Text, Words};
 use crate::Error;
@@ -30,11 +30,20 @@ impl MailDescription {
     /// What an operator has typed, and the messages that have its [`Self::message_id`].
     ///
     /// # Errors
-    /// The text has no word. An action would then change all mail.
-    pub fn of_operator(typed: &str, identified: BTreeSet<MessageId>) -> Result<Self, Error> {
-        let words = Words::all(typed);
+    /// The text has no word, so an action would change all mail. Or it is a subject, which the operator may not see.
+    pub fn of_operator(
+        typed: &str,
+        sees_subjects: bool,
+        identified: BTreeSet<MessageId>,
+    ) -> Result<Self, Error> {
+        let words = Words::all(field_value(typed, "message-id:").unwrap_or(typed));
         if words.is_empty() {
             return Err(Error::wrong(format!("{typed:?} has no word to search for")));
+        }
+        if words.is_only_subject() && !sees_subjects {
+            return Err(Error::conflict(
+                "a search for a subject needs the role admin",
+            ));
         }
         Ok(Self {
             words,
@@ -50,9 +59,9 @@ impl MailDescription {
         message_id_line(typed).or_else(|| inside.filter(|it| *it == id))
     }
 
-    /// Whether it looks for words, and not only for a Message-ID.
-    pub fn has_words(&self) -> bool {
-        !self.words.is_empty() && !self.is_only_message_id
+    /// Whether a subject could match, for an operator who sees subjects.
+    pub fn may_be_in_subject(&self) -> bool {
+        !self.is_only_message_id && self.words.may_be_in_subject()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -62,6 +71,6 @@ impl MailDescription {
     pub(super) fn fits(&self, id: MessageId, text: impl FnOnce() -> Text) -> bool {
         self.is_empty()
             || self.identified.contains(&id)
-            || self.has_words() && self.words.are_in(&text())
+            || !self.is_only_message_id && self.words.are_in(&text())
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_fixtures::ledger::{TestState, domain, envelope};
-use holdfast_ledger::level;
+use holdfast_ledger::{Command, Route, level};
 use holdfast_mail::{Address, Network, ReversePath, Summary};
 
 use super::*;
@@ -46,14 +46,21 @@ fn ledger(other_mail: usize) -> TestState {
     }
     for number in (100..).take(other_mail) {
         let mut message = envelope(id(number), "other@z.test");
-        message.summary = Some(Box::default());
+        message.summary = Some(Box::new(Summary {
+            subject: "Offer".to_owned(),
+            ..Summary::default()
+        }));
         state.accept_envelope(message);
     }
     state
 }
 
 fn found(state: &TestState, filter: MailFilter) -> Vec<u64> {
-    let mut walk = Walk::new(Search::for_operator(filter), None);
+    found_in(state, filter, None)
+}
+
+fn found_in(state: &TestState, filter: MailFilter, only: Option<Domain>) -> Vec<u64> {
+    let mut walk = Walk::new(Search::for_operator(filter), only);
     let mut numbers = Vec::new();
     while let Some(page) = walk.next(&state.kv, 50).unwrap() {
         numbers.extend(page.iter().map(|row| row.bytes));
@@ -65,7 +72,7 @@ fn found(state: &TestState, filter: MailFilter) -> Vec<u64> {
 fn described(typed: &str, identified: &[u64], with_subject: bool) -> MailFilter {
     let identified = identified.iter().copied().map(id).collect();
     MailFilter {
-        description: MailDescription::of_operator(typed, identified).unwrap(),
+        description: MailDescription::of_operator(typed, with_subject, identified).unwrap(),
         with_subject,
         ..MailFilter::default()
     }
@@ -78,7 +85,9 @@ fn words_find_the_author_for_every_operator_and_the_subject_only_for_an_admin() 
         for (typed, for_operator, for_admin) in [
             ("Ann Miller <ann1@supplier.example>", &[1][..], &[1][..]),
             ("miller invoice", &[], &[1, 3]),
-            ("Subject: invoice kim@", &[], &[]),
+            ("invoice kim@", &[], &[]),
+            ("From: joe@acme.test", &[], &[]),
+            ("To: joe@acme.test", &[1], &[1]),
             (&many_words, &[], &[2, 4]),
             ("lee@acme.test", &[5], &[5]),
             ("<joe@acme.test>", &[1], &[1]),
@@ -109,7 +118,7 @@ fn a_message_id_line_finds_only_its_message_and_brackets_find_an_address_too() {
 #[test]
 fn a_text_without_a_word_is_refused_because_it_would_select_all_mail() {
     for typed in [" ", "<>", "\"\",", "Subject:", "Message-ID: <>", "\u{301}"] {
-        let description = MailDescription::of_operator(typed, BTreeSet::new());
+        let description = MailDescription::of_operator(typed, true, BTreeSet::new());
         assert!(description.is_err(), "{typed}");
     }
 }
@@ -134,5 +143,61 @@ fn mail_is_selected_by_its_client_and_by_its_domains() {
         assert_eq!(found(&state, MailFilter { to, ..any() }), [1, 4, 5]);
         let from = "@mailer.example".into();
         assert_eq!(found(&state, MailFilter { from, ..any() }), [1, 2, 3, 4, 5]);
+    }
+}
+
+#[test]
+fn an_operator_learns_nothing_of_a_subject_from_a_search_or_its_progress() {
+    assert!(MailDescription::of_operator("Subject: Offer", false, BTreeSet::new()).is_err());
+    let state = ledger(2 * LOOKED_AT_MAX);
+    let progress = |typed| {
+        let mut walk = Walk::new(Search::for_operator(described(typed, &[], false)), None);
+        let mut steps = Vec::new();
+        while let Some(page) = walk.next(&state.kv, 50).unwrap() {
+            steps.push((page.len(), walk.progress(&state.kv).unwrap()));
+        }
+        steps
+    };
+    assert_eq!(progress("offer"), progress("unheard"));
+}
+
+#[test]
+fn a_selected_domain_includes_the_queues_of_its_hosts() {
+    let mut state = ledger(0);
+    state.enter(Command::SetRoute {
+        domain: domain("acme.test"),
+        route: Route {
+            direct: true,
+            ..Route::default()
+        },
+    });
+    let mut message = envelope(id(6), "prof@pc.acme.test");
+    message.body.len = 6;
+    state.accept_envelope(message);
+    for (only, of_primary, expected) in [
+        (Some("acme.test"), &[][..], &[1, 4, 5, 6][..]),
+        (Some("pc.acme.test"), &[], &[6]),
+        (Some("shop.acme.test"), &[], &[3]),
+        (None, &["acme.test", "shop.acme.test"], &[1, 3, 4, 5, 6]),
+        (
+            Some("acme.test"),
+            &["acme.test", "shop.acme.test"],
+            &[1, 4, 5, 6],
+        ),
+        (Some("pc.acme.test"), &["acme.test"], &[6]),
+        (Some("acme.test"), &["shop.acme.test"], &[]),
+        (Some("shop.acme.test"), &["acme.test"], &[]),
+    ] {
+        let domains = BTreeSet::from_iter(of_primary.iter().copied().map(domain));
+        let filter = MailFilter {
+            domains: (!domains.is_empty()).then(|| Arc::new(domains)),
+            ..MailFilter::default()
+        };
+        let (filter, walked) = hosts::add_hosts(&state.kv, filter, only.map(domain)).unwrap();
+        assert_eq!(
+            found_in(&state, filter, walked),
+            expected,
+            "{only:?} {of_primary:?}"
+        );
     }
 }

@@ -123,12 +123,13 @@ impl MailFilter {
     /// If this returns false, no row of the message fits.
     pub(super) fn may_fit(&self, head: &EnvelopeHead) -> bool {
         let recipients = || head.recipients.iter().map(String::as_str);
-        let addresses = recipients().chain([head.reverse_path.as_str()]);
+        let text =
+            || Text::new(head.summary.as_deref(), recipients()).with_sender(&head.reverse_path);
         self.fits_time_and_size(head.received_at, head.len)
             && self.from.matches(&head.reverse_path)
             && recipients().any(|address| self.names_recipient(address))
             && self.client.is_none_or(|it| is_in(it, &head.client))
-            && (self.description).fits(head.id, || Text::new(head.summary.as_deref(), addresses))
+            && self.description.fits(head.id, text)
     }
 
     fn fits_fate(&self, to: &Ended) -> bool {

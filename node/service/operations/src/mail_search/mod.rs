@@ -6,7 +6,7 @@
 //! | `filter.rs` | the conditions of a search |
 //! | `description.rs`, `words.rs` | the words or the Message-ID that a person types |
 //! | `pager.rs` | the pages of one domain's list, read by `oldest.rs` or `newest.rs` |
-//! | `walk.rs` | the pages of all domains |
+//! | `walk.rs`, `hosts.rs` | the pages of all domains; the subdomains that belong to a selected domain |
 //! | `index.rs`, `candidates.rs` | shortcuts for a search of much mail |
 //! | `tally.rs`, `rejected.rs` | the numbers of each state; mail that is in no list |
 //!
@@ -18,6 +18,7 @@ mod description;
 #[cfg(test)]
 mod description_tests;
 mod filter;
+mod hosts;
 mod index;
 mod newest;
 mod oldest;
@@ -42,6 +43,7 @@ use holdfast_mail::{Domain, Envelope, MessageId};
 
 pub use description::MailDescription;
 pub use filter::{MailFilter, address_fits, all_states, parse_state};
+pub use hosts::with_hosts;
 pub use index::{expire_index, prepare_index};
 pub use pager::{MailPage, Order};
 pub use rights::Rights;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::inbox::Inbox;
 use holdfast_ledger::{KvError, KvRead, Refusal, Role, Seq, State, query};
-use holdfast_mail::{Address, Domain, Envelope, MessageId};
+use holdfast_mail::{Address, Domain, Envelope, MessageId, Summary};
 
 use super::MailRow;
 
@@ -165,6 +165,15 @@ impl Rights {
         }
     }
 
+    pub(super) fn hide_subject(&self, summary: &mut Summary) {
+        if let Reader::Operator {
+            sees_subjects: false,
+        } = self.0
+        {
+            summary.subject.clear();
+        }
+    }
+
     /// Removes from the row what the reader may not see. `None`: that is the whole row.
     pub(super) fn apply(
         &self,
@@ -175,13 +184,8 @@ impl Rights {
             return Ok(None);
         }
         match &self.0 {
-            Reader::Operator { sees_subjects } => {
-                // Without a summary, the row would match any words, and an action would change it.
-                let summary = row.summary.get_or_insert_default();
-                if !sees_subjects {
-                    summary.subject.clear();
-                }
-            }
+            // Without a summary, the row would match any words, and an action would change it.
+            Reader::Operator { .. } => self.hide_subject(row.summary.get_or_insert_default()),
             Reader::Account { own_senders, .. } => {
                 hide_blind_copies(view, own_senders.as_deref().unwrap_or_default(), &mut row)?;
             }

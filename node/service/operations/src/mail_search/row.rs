@@ -236,8 +236,7 @@ impl MailRow {
     }
 
     pub(super) fn text(&self) -> Text {
-        let addresses = self.addresses().chain([self.sender.as_str()]);
-        Text::new(self.summary.as_deref(), addresses)
+        Text::new(self.summary.as_deref(), self.addresses()).with_sender(&self.sender)
     }
 
     /// The part of the row's size in memory that a sender can make large.

@@ -205,7 +205,7 @@ impl Walk {
 
     fn scan(&mut self, view: &dyn KvRead, scan: Scan) -> Result<(), KvError> {
         let progress;
-        (progress, self.searched) = scan.step(view, &self.search.filter, self.only.as_ref())?;
+        (progress, self.searched) = scan.step(view, &self.search, self.only.as_ref())?;
         self.cursor = self.first_domain();
         match progress {
             Progress::Running(scan) => self.cursor = Cursor::Scanning(scan),

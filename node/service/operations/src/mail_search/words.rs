@@ -3,7 +3,7 @@
 use holdfast_ledger::customers::inbox::CATCH_ALL;
 use holdfast_mail::Summary;
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::typed::{AddressPattern, without_field_name, without_mailto};
+use holdfast_mail::typed::{AddressPattern, field_value, without_mailto};
 use holdfast_message::search::{lines, without_accents};
 
 /// Words of a customer's search. More are ignored, which only finds more.
@@ -11,7 +11,26 @@ const WORDS_MAX: usize = 12;
 
 /// Each word must be somewhere in the text, in any order, in any case, and with or without accents.
 #[derive(Clone, Debug, Default)]
-pub struct Words(Vec<Word>);
+pub struct Words {
+    words: Vec<Word>,
+    /// The words were pasted with the name of a header field, and must be in that field.
+    field: Option<Field>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Field {
+    From,
+    /// To, Cc, or a recipient of the envelope. Finished mail has only the envelope.
+    To,
+    Subject,
+}
+
+const FIELDS: [(&str, Field); 4] = [
+    ("from:", Field::From),
+    ("to:", Field::To),
+    ("cc:", Field::To),
+    ("subject:", Field::Subject),
+];
 
 #[derive(Clone, Debug)]
 struct Word {
@@ -24,8 +43,13 @@ struct Word {
 pub struct Text {
     /// From, To and Subject. `None`: the message has no summary.
     header: Option<Box<str>>,
+    /// Where To and Subject begin in `header`.
+    to_at: usize,
+    subject_at: usize,
     /// The addresses of the envelope, which may be blind copies.
     envelope: Box<str>,
+    /// Where the sender begins in `envelope`.
+    sender_at: usize,
 }
 
 /// People paste `To: "Lee, Kim" <kim@example.org>`.
@@ -34,8 +58,14 @@ pub fn split(typed: &str) -> impl Iterator<Item = &str> {
 }
 
 fn split_all(typed: &str) -> impl Iterator<Item = &str> {
-    let words = without_field_name(typed).split(is_separator);
+    let value = pasted_field(typed).map_or(typed, |(_, value)| value);
+    let words = value.split(is_separator);
     words.map(without_mailto).filter(|word| !word.is_empty())
+}
+
+fn pasted_field(typed: &str) -> Option<(Field, &str)> {
+    let mut fields = FIELDS.into_iter();
+    fields.find_map(|(name, field)| Some((field, field_value(typed, name)?)))
 }
 
 fn is_separator(c: char) -> bool {
@@ -70,46 +100,85 @@ impl Word {
 
 impl Words {
     pub fn new(typed: &str) -> Self {
-        Self(split(typed).map(Word::new).collect())
+        let mut words = Self::all(typed);
+        words.words.truncate(WORDS_MAX);
+        words
     }
 
     /// Ignores no word, so that an action changes no more mail than was described.
     pub(super) fn all(typed: &str) -> Self {
         let words = split_all(typed).map(Word::new);
-        // A word that has only accents would match every text.
-        Self(words.filter(|word| !word.text.is_empty()).collect())
+        Self {
+            // A word that has only accents would match every text.
+            words: words.filter(|word| !word.text.is_empty()).collect(),
+            field: pasted_field(typed).map(|(field, _)| field),
+        }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.words.is_empty()
+    }
+
+    pub(super) fn is_only_subject(&self) -> bool {
+        self.field == Some(Field::Subject)
+    }
+
+    pub(super) fn may_be_in_subject(&self) -> bool {
+        self.field.is_none_or(|field| field == Field::Subject)
     }
 
     /// The words that are not in From, To or Subject. A decoder can look for them in the content.
     pub fn missing_in(&self, summary: &Summary) -> Vec<String> {
         let header = lines(summary.texts());
-        let missing = self.0.iter().filter(|word| !word.is_in(&header));
+        let missing = self.words.iter().filter(|word| !word.is_in(&header));
         missing.map(|word| word.text.clone()).collect()
     }
 
     /// Whether `text` has all words. A message without a summary always matches, because its header is unknown.
     pub fn are_in(&self, text: &Text) -> bool {
-        let Some(header) = &text.header else {
+        let Some(header) = text.header.as_deref() else {
             return true;
         };
-        let has = |word: &Word| word.is_in(header) || word.is_in(&text.envelope);
-        self.0.iter().all(has)
+        let (header, envelope) = match self.field {
+            None => (header, &*text.envelope),
+            Some(Field::From) => (&header[..text.to_at], ""),
+            Some(Field::To) => (
+                &header[text.to_at..text.subject_at],
+                &text.envelope[..text.sender_at],
+            ),
+            Some(Field::Subject) => (&header[text.subject_at..], ""),
+        };
+        let has = |word: &Word| word.is_in(header) || word.is_in(envelope);
+        self.words.iter().all(has)
     }
 }
 
 impl Text {
     pub fn new<'a>(
         summary: Option<&Summary>,
-        addresses: impl IntoIterator<Item = &'a str>,
+        recipients: impl IntoIterator<Item = &'a str>,
     ) -> Self {
+        let parts = summary.map(|summary| {
+            let [name, address, to, subject] = summary.texts();
+            [lines([name, address]), lines([to]), lines([subject])]
+        });
+        let [from, to, _] = parts
+            .as_ref()
+            .map_or([0; 3], |it| it.each_ref().map(|it| it.len()));
+        let envelope = lines(recipients);
         Self {
-            header: summary.map(|it| lines(it.texts())),
-            envelope: lines(addresses),
+            header: parts.map(|it| it.concat().into()),
+            to_at: from,
+            subject_at: from + to,
+            sender_at: envelope.len(),
+            envelope,
         }
+    }
+
+    /// Adds the envelope's sender.
+    pub(super) fn with_sender(mut self, sender: &str) -> Self {
+        self.envelope = [self.envelope, lines([sender])].concat().into();
+        self
     }
 
     /// A prefilter by substring. If it returns false, no address of the envelope has the local part `name`.
@@ -136,10 +205,8 @@ mod tests {
             subject: "Angebot f\u{fc}r die F\u{e4}hre".to_owned(),
             has_attachments: false,
         };
-        let text = Text::new(
-            Some(&summary),
-            ["bounce@mailer.example", "boss@example.org"],
-        );
+        let text =
+            Text::new(Some(&summary), ["boss@example.org"]).with_sender("bounce@mailer.example");
         assert_eq!(Words::new("Fahre M\u{e4}rz").missing_in(&summary), ["marz"]);
         for (typed, is_found) in [
             ("F\u{c4}HRE riverside", true),
@@ -152,6 +219,12 @@ mod tests {
             ("boss@", true),
             ("From: Riverside <orders@m\u{fc}ller.example>", true),
             ("Subject: Angebot", true),
+            ("Subject: Riverside", false),
+            ("From: kim@example.org", false),
+            ("From: Angebot", false),
+            ("To: Kim boss@example.org", true),
+            ("To: bounce@mailer.example", false),
+            ("Reply-To: kim@example.org", false),
             ("mailto:kim@example.org?subject=Hi", true),
             ("@example.org", true),
             ("example.org", true),

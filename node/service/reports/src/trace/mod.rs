@@ -193,9 +193,13 @@ impl Timeline {
             HashSet::<_>::from_iter(arrivals.filter_map(|it| MessageId::from_bytes(&it.message)));
         let shown = &selection.ids | found;
         for &id in shown.union(queued).filter(|id| !arrived.contains(id)) {
-            if let Some(event) = listed::queued_event(view, id)?
+            if let Some(mut event) = listed::queued_event(view, id)?
                 && (!selection.ids.contains(&id) || selection.fits(view, &event)?)
             {
+                // The search of the queues has read this Message-ID in the message's header.
+                if queued.contains(&id) {
+                    event.header_id.clone_from(&selection.asked.header_id);
+                }
                 self.seen.push((String::new(), event));
             }
         }
