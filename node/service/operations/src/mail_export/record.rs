@@ -14,6 +14,9 @@ use crate::{Error, Person, audit};
 /// else has read a domain's mail.
 const TRACED_MESSAGES_MAX: usize = 1_000;
 
+/// The audit cuts a longer sentence. So many ids fit, also after the longest name of a domain.
+const IDS_PER_ENTRY: usize = 25;
+
 pub(super) struct ExportRecord {
     person: Person,
     /// The audit names the messages. Otherwise each domain gets one entry for the whole export.
@@ -61,7 +64,7 @@ impl ExportRecord {
         Ok(())
     }
 
-    /// The sentence for each domain that needs an audit entry. It names nothing of another domain.
+    /// The new audit entries, each with its domain. An entry names nothing of another domain.
     pub(super) fn new_entries(&mut self, messages: &[SelectedMessage]) -> Vec<(Domain, String)> {
         let mut by_domain = BTreeMap::<&Domain, Vec<MessageId>>::new();
         for message in messages {
@@ -72,8 +75,10 @@ impl ExportRecord {
         let mut entries = Vec::new();
         for (domain, ids) in by_domain {
             if self.is_by_id {
-                let ids = Vec::from_iter(ids.iter().map(MessageId::to_string)).join(", ");
-                entries.push((domain.clone(), format!("mail exported: {ids}")));
+                for ids in ids.chunks(IDS_PER_ENTRY) {
+                    let ids = Vec::from_iter(ids.iter().map(MessageId::to_string)).join(", ");
+                    entries.push((domain.clone(), format!("mail exported: {ids}")));
+                }
             } else if self.audited.insert(domain.clone()) {
                 let what = "mail exported: all that matched a search".to_owned();
                 entries.push((domain.clone(), what));

@@ -154,3 +154,19 @@ fn an_audit_entry_names_only_the_messages_of_its_domain_at_each_level() {
         assert_eq!((last.domain, last.what), expected);
     }
 }
+
+#[test]
+fn the_audit_names_each_id_of_a_long_list() {
+    for level in [level::PREVIOUS, level::NEWEST] {
+        let mut state = with_domains(level);
+        let ids = Vec::from_iter((1..=100).map(|n| accept(&mut state, n, &["ann@a.example"])));
+        let selection = ExportSelection::new(ids.clone(), MailFilter::default(), None);
+        let mut record = record(true);
+        for (domain, what) in record.new_entries(&batches(&state, selection)[0]) {
+            assert_eq!(state.enter(record.note(level, domain, what)), Reply::Done);
+        }
+        let audit = query::audit(&state.kv).unwrap();
+        let said = String::from_iter(audit.into_iter().map(|entry| entry.what));
+        assert!(ids.iter().all(|id| said.contains(&id.to_string())));
+    }
+}
