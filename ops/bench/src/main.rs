@@ -82,7 +82,7 @@ struct Options {
     #[command(flatten)]
     drain: drain::Backlogs,
     #[command(flatten)]
-    usual: commands::UsualSize,
+    commands: commands::CommandsOptions,
 }
 
 impl Options {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-const TEXT: &str = include_str!("cases.txt");
+pub(super) const ALL: &str = include_str!("cases.txt");
 
 pub(super) struct Case {
     /// The line with its remark.
@@ -41,12 +41,12 @@ impl<'a> Action<'a> {
     }
 }
 
-fn lines() -> impl Iterator<Item = &'static str> {
-    (TEXT.lines()).filter(|line| !line.is_empty() && !line.starts_with('#'))
+fn lines(text: &'static str) -> impl Iterator<Item = &'static str> {
+    (text.lines()).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
 /// The cases in the order in which they run.
-pub(super) fn all() -> io::Result<Vec<Case>> {
+pub(super) fn timed(text: &'static str) -> io::Result<Vec<Case>> {
     let case = |text: &'static str| {
         let (title, saves) = text.split_once(" => ").unzip();
         let wrong = || io::Error::other(format!("{text}: write `=> $variable /pointer`"));
@@ -58,12 +58,12 @@ pub(super) fn all() -> io::Result<Vec<Case>> {
             saves: saves.transpose()?,
         })
     };
-    let timed = lines().filter(|line| !line.starts_with('-'));
+    let timed = lines(text).filter(|line| !line.starts_with('-'));
     timed.map(case).collect()
 }
 
 /// The commands and routes that are not timed. One without a reason does not count.
 pub(super) fn excluded() -> impl Iterator<Item = &'static str> {
-    let with_reason = lines().filter_map(|line| line.strip_prefix("- ")?.split_once(": "));
+    let with_reason = lines(ALL).filter_map(|line| line.strip_prefix("- ")?.split_once(": "));
     with_reason.flat_map(|(names, _)| names.split(", "))
 }

@@ -2,14 +2,14 @@
 
 use std::io;
 
-use super::cases::{self, Case};
+use super::cases;
 
 // Tests keep these files equal to the program's help and to its OpenAPI document.
 const HELP: &str = include_str!("../../../../node/interfaces/cli/tests/it/help.txt");
 const OPENAPI: &str = include_str!("../../../openapi.json");
 
-pub(super) fn check(cases: &[Case]) -> io::Result<()> {
-    let lines = cases.iter().map(|case| case.line);
+pub(super) fn check() -> io::Result<()> {
+    let lines = cases::timed(cases::ALL)?.into_iter().map(|case| case.line);
     let missing = missing(&Vec::from_iter(lines.chain(cases::excluded())))?;
     if missing.is_empty() {
         return Ok(());
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn every_command_and_route_is_timed_or_excluded() {
-        check(&cases::all().unwrap()).unwrap();
+        check().unwrap();
     }
 
     #[test]

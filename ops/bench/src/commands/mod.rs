@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ const GOOD_EXITS: [i32; 2] = [0, 3];
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Options of `commands`")]
-pub(crate) struct UsualSize {
+pub(crate) struct CommandsOptions {
     /// Messages at the usual size.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(100..))]
     usual_messages: u32,
@@ -47,6 +47,9 @@ pub(crate) struct UsualSize {
     /// Makes the domains and the mail of an earlier run again [default: new ones].
     #[arg(long)]
     seed: Option<u64>,
+    /// Runs only the cases in this file, such as a shortened copy of `cases.txt`.
+    #[arg(long, value_name = "FILE")]
+    case_file: Option<PathBuf>,
 }
 
 struct CaseCost {
@@ -73,14 +76,18 @@ struct Trial<'a> {
 }
 
 pub(crate) fn measure(options: &Options, scratch: &Path, to: &mut Report) -> io::Result<()> {
-    let cases = cases::all()?;
-    coverage::check(&cases)?;
-    let usual = &options.usual;
-    let seed = usual.seed.unwrap_or_else(|| fastrand::u32(..).into());
-    let dns = name_server::start(0, Ipv4Addr::LOCALHOST, String::new())?;
+    let asked = &options.commands;
+    let cases = cases::timed(match &asked.case_file {
+        Some(file) => fs::read_to_string(file)
+            .map_err(|error| io::Error::other(format!("{}: {error}", file.display())))?
+            .leak(),
+        None => coverage::check().map(|()| cases::ALL)?,
+    })?;
+    let seed = asked.seed.unwrap_or_else(|| fastrand::u32(..).into());
+    let dns = name_server::start(0, Ipv4Addr::LOCALHOST, "v=DKIM1; p=".to_owned())?;
     let at_size = |factor: usize| -> io::Result<Vec<_>> {
         let [messages, domains] =
-            [usual.usual_messages, usual.usual_domains].map(|it| it as usize * factor);
+            [asked.usual_messages, asked.usual_domains].map(|it| it as usize * factor);
         eprintln!("{messages} messages and {domains} domains, seed {seed}");
         let population = Population::new(seed, messages, domains)?;
         let mut trial = Trial::begin(&options.holdfast, scratch, dns, population)?;
@@ -157,7 +164,7 @@ impl<'a> Trial<'a> {
     /// Gives the work that the last case has caused a short time to end. Returns the node's CPU time.
     fn wait_until_idle(&self) -> io::Result<Duration> {
         let mut cpu = self.sandbox.cpu_time()?;
-        for _ in 0..20 {
+        for _ in 0..5 {
             thread::sleep(Duration::from_millis(5 * TICK_MS));
             let before = std::mem::replace(&mut cpu, self.sandbox.cpu_time()?);
             if cpu - before <= Duration::from_millis(TICK_MS) {

@@ -1,6 +1,6 @@
 //! The domains, accounts and mail of a hosting company, from a seed.
 //!
-//! Half of the domains are on one server, and the others on many small ones. One of these is up. The first domain is a
+//! Half of the domains are on one server, and the others on many small ones. A tenth has a server that is up. The first domain is a
 //! large customer, with a fifth of the mail.
 
 use std::fs;
@@ -24,6 +24,9 @@ const WORDS: [&str; 16] = [
 
 /// Of 100 messages, so many have up to so many bytes. They are smaller than real mail, to keep a run short.
 const SIZES: [(usize, usize); 3] = [(90, 4 << 10), (9, 40 << 10), (1, 400 << 10)];
+
+/// With these settings, a domain queues mail also while its primary is up.
+const ACCEPT_ALWAYS: &str = "recipients = \"listed\"\nwhile_up = \"relay\"\nask_primary = \"no\"\n";
 
 const DOMAINS_PER_SMALL_SERVER: usize = 20;
 const SESSIONS: usize = 16;
@@ -100,7 +103,7 @@ impl Population {
                 mailboxes,
             } = domain;
             toml += &format!(
-                "[[domain]]\nname = \"{name}\"\nprimary = \"{primary}\"\nplan = \"{plan}\"\nlisted = {mailboxes:?}\n"
+                "[[domain]]\nname = \"{name}\"\nprimary = \"{primary}\"\nplan = \"{plan}\"\nlisted = {mailboxes:?}\n{ACCEPT_ALWAYS}"
             );
             csv += &format!("{name},{primary},{plan},{}\n", mailboxes.join(" "));
             postconf += &format!(" {name}");
