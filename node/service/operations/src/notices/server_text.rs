@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use holdfast_ledger::customers::notice::Event;
-use holdfast_ledger::customers::notice::by_server::{ServerNews, ServerTopic};
+use holdfast_ledger::customers::notice::by_server::{ServerNews, ServerTopic, has_new_primary};
 use holdfast_ledger::{KvError, KvRead, Outage, Primary, query};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::own_sentences::without_error_numbers;
@@ -99,6 +99,7 @@ fn last_outages(
         if let Some(outages) = all.get_mut(&record.primary)
             && !query::route(view, &record.name)?.by_mx
             && let Some(last) = query::outages(view, &record.name)?.pop()
+            && !has_new_primary(view, &record.name, last.since)?
         {
             outages.push((record.name, last));
         }
@@ -350,6 +351,22 @@ mod tests {
         state.observe("b.example", true);
         let text = for_operators(&state.kv, &back, None).unwrap();
         assert_eq!(text.subject, "mail.example is back: 2 domains, 3 messages");
+    }
+
+    #[test]
+    fn a_new_primary_is_not_blamed_for_the_outage_of_the_former_one() {
+        let mut state = outage();
+        let events = [EventKind::ServerDown, EventKind::ServerBack]
+            .map(|kind| [event(&state, kind, "a.example")]);
+        state.pass(Duration::from_secs(600));
+        state.enter(local_primary(domain("a.example"), 2525));
+        for events in events {
+            let text = for_operators(&state.kv, &events, None).unwrap();
+            assert_eq!(text, Text::from_events(&events, None));
+        }
+        let other = [event(&state, EventKind::ServerDown, "other.example")];
+        let subject = for_operators(&state.kv, &other, None).unwrap().subject;
+        assert_eq!(subject, "127.0.0.1:2525 is down: other.example, 1 message");
     }
 
     #[test]

@@ -74,12 +74,15 @@ struct Joined<'a> {
 }
 
 /// A joined event takes the place of the first of its events.
-pub(super) fn join(events: Vec<Event>, state: &ClusterState) -> Vec<Event> {
+pub(super) fn join(events: Vec<Event>, before: &ClusterState, state: &ClusterState) -> Vec<Event> {
     let mut all = Vec::<Joined<'_>>::new();
     let mut places = HashMap::new();
     for event in events {
         let domain = state.domains.get(&event.domain);
-        let shared = domain.and_then(|domain| shared_cause(&event, domain));
+        // A problem that ends with a change of the primary says nothing about the new one.
+        let was = before.domains.get(&event.domain);
+        let stayed = domain.filter(|is| was.is_some_and(|was| was.primary == is.primary));
+        let shared = stayed.and_then(|domain| shared_cause(&event, domain));
         let cause = shared.as_ref().map(|it| (it.primary, it.headline));
         let place = shared.map(|shared| *places.entry(shared).or_insert(all.len()));
         match place.and_then(|place| all.get_mut(place)) {
@@ -204,7 +207,7 @@ mod tests {
     }
 
     fn lines(before: &ClusterState, after: &ClusterState) -> Vec<String> {
-        let events = join(differences(before, after), after);
+        let events = join(differences(before, after), before, after);
         events.into_iter().map(|event| event.text).collect()
     }
 
@@ -235,6 +238,13 @@ mod tests {
         let events = differences(&healthy, &outage);
         assert_eq!(events.len(), 5);
         assert_eq!(events[0].primary, "mail.example:25");
+    }
+
+    #[test]
+    fn a_new_primary_is_not_reported_as_back() {
+        let outage = state(vec![down("old.example", "refused")]);
+        let lines = lines(&outage, &state(vec![at("new.example")]));
+        assert!(!lines.concat().contains("new.example"), "{lines:?}");
     }
 
     #[test]

@@ -127,7 +127,7 @@ pub fn events(
             let known = before.unwrap_or_else(|| state.healthy_baseline());
             let mut events = differences(&known, &state);
             if grouping == Grouping::PerPrimary {
-                events = by_primary::join(events, &state);
+                events = by_primary::join(events, &known, &state);
             }
             for event in events {
                 if out.send(Ok(event)).await.is_err() {

@@ -2,7 +2,7 @@
 //!
 //! No command reads this, so it needs no feature level.
 
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Timestamp};
 
 use super::{Event, EventKind, Target, TargetKind};
 use crate::{KvError, KvRead, Primary, query};
@@ -30,7 +30,7 @@ pub enum ServerTopic {
 }
 
 impl ServerNews {
-    /// `None`: the event is about its domain alone, or the domain names no server.
+    /// `None`: the event is about its domain alone, the domain names no server, or its former server has failed.
     pub fn of_event(kv: &dyn KvRead, event: &Event) -> Result<Option<Self>, KvError> {
         let (Some(topic), Ok(domain)) = (topic(event), Domain::from_stored(&event.domain)) else {
             return Ok(None);
@@ -38,9 +38,31 @@ impl ServerNews {
         if query::route(kv, &domain)?.by_mx {
             return Ok(None);
         }
+        if topic.is_failure() && has_new_primary(kv, &domain, Timestamp(event.since_ms))? {
+            return Ok(None);
+        }
         let primary = query::domain(kv, &domain)?.map(|record| record.primary);
         Ok(primary.map(|primary| Self { primary, topic }))
     }
+}
+
+impl ServerTopic {
+    /// Whether it is about a failure of the server that the domain had when the event's cause began.
+    fn is_failure(self) -> bool {
+        !matches!(
+            self,
+            Self::MailExpiring | Self::Paused | Self::StillPaused | Self::Resumed
+        )
+    }
+}
+
+/// Whether the domain has got its present primary after `since`.
+pub fn has_new_primary(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    since: Timestamp,
+) -> Result<bool, KvError> {
+    Ok(query::policy(kv, domain)?.primary_changed_at > Some(since))
 }
 
 fn topic(event: &Event) -> Option<ServerTopic> {
