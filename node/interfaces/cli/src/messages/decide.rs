@@ -190,6 +190,7 @@ pub(super) async fn run(
     output.line(sentence + &left)?;
     output.lines(&late_transfers(&reply))?;
     if reply.messages == 0
+        && left.is_empty()
         && let Some(hint) = which.filter.hint()
     {
         output.line(hint)?;

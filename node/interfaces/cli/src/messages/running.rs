@@ -90,10 +90,12 @@ impl RunningAction<'_> {
     fn progress_line(&self, step: &MailActionProgress) -> Option<String> {
         let changed = format!("{} {}", output::count(step.changed, "message"), self.done);
         let searched = format!("{} of {}", grouped(step.searched), grouped(step.total));
-        match (step.changed, step.total) {
-            (0, 0) => None,
-            (0, _) => Some(format!("{searched} messages searched")),
-            (_, 0) => Some(changed),
+        // The search may end long before the changes do.
+        let is_searching = step.searched < step.total;
+        match step.changed {
+            0 if step.total == 0 => None,
+            0 => Some(format!("{searched} messages searched")),
+            _ if !is_searching => Some(changed),
             _ => Some(format!("{changed}, {searched} searched")),
         }
     }

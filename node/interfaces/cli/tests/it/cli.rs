@@ -208,7 +208,8 @@ fn mail_is_found_and_traced_and_changes_need_a_confirmation() {
     assert_eq!(ran.status.code(), Some(5), "not on a terminal");
     assert!(text(&ran.stderr).contains("--yes"));
     let ran = alone.run(&["mail", "delete", "--from", "spam", "--dry-run"]);
-    let said = "0 messages, 0 B, would be deleted. Nothing was changed.\n";
+    let said = "0 messages, 0 B, would be deleted. Nothing was changed.\n\
+        --from compares only the envelope's sender, which is often a bounce address. --search also reads the From header.\n";
     assert_eq!(text(&ran.stdout), said);
     let ran = alone.run(&["mail", "delete", "--from", "spam", "--yes", "--json"]);
     assert_eq!(
