@@ -1,5 +1,7 @@
 //! `holdfast domain dns` prints the DNS records that a domain needs. `domain check` checks its DNS and its primary.
 
+use std::collections::HashSet;
+
 use holdfast_admin_proto::{DomainCheckReply, DomainZoneRequest};
 use holdfast_mail::address::to_unicode;
 use holdfast_operations::domains::by_primary::PrimarySelector;
@@ -113,7 +115,8 @@ pub(super) async fn check(
     Ok(Exit::of_check(is_good))
 }
 
-/// Checks all domains of a server, and returns whether none has a fault. The text leaves out what is good.
+/// Checks all domains of a server, and returns whether none has a fault. The text leaves out what is good, and what it
+/// has already said about another domain.
 async fn check_server(
     client: &Client,
     primary: &PrimarySelector,
@@ -123,14 +126,21 @@ async fn check_server(
     let names = selection::names(client, primary, failed, selection::is_proven).await?;
     let all = output::count(names.len() as u64, "domain");
     let mut faulty = 0;
+    let mut printed = HashSet::new();
     let work = |name| findings(client.clone(), name);
     let show = |name: &str, mut found: DomainCheckReply| {
         let is_good = is_good(&found);
         faulty += u64::from(!is_good);
         if !output.is_json() {
             let verdict = if is_good { "no fault" } else { "not in order" };
-            output.line(format!("{}: {verdict}", to_unicode(name)))?;
             found.findings.retain(|finding| finding.weight < 2);
+            let all = found.findings.len();
+            (found.findings).retain(|it| printed.insert((it.what.clone(), it.nodes.clone())));
+            let repeated = match (all - found.findings.len()) as u64 {
+                0 => String::new(),
+                number => format!(" (also {} from above)", output::count(number, "finding")),
+            };
+            output.line(format!("{}: {verdict}{repeated}", to_unicode(name)))?;
         }
         print_findings(name, &found, output)
     };

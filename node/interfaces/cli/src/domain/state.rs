@@ -46,7 +46,12 @@ pub(super) async fn suspend(
     };
     let failed = format!("{name} was not {done}");
     let domain = client::answer(&failed, client.domain_suspend(asked)).await?;
-    let text = format!("{name} is {done}. {follows}");
+    let mut text = format!("{name} is {done}. {follows}");
+    if !suspended && domain.paused_until_ms > 0 {
+        text += &format!(
+            " Delivery is still paused. To end the pause: holdfast domain pause {name} --end"
+        );
+    }
     output.result("domain/v1", &as_json(&domain), &text)
 }
 

@@ -14,7 +14,7 @@ use holdfast_mail::printable::plain;
 use holdfast_mail::readable::{count, count_is, grouped, some_of};
 use holdfast_mail::{Domain, Timestamp};
 
-use super::text::{NAMED_MAX, Text, paragraphs, path, subject, summary_subject};
+use super::text::{NAMED_MAX, Text, paragraphs, subject, summary_subject};
 use crate::domains::by_primary::server_name;
 use crate::domains::explain::primary_text;
 
@@ -45,15 +45,12 @@ pub(super) fn for_operators(
         }
         None => (subject(item.events[0]), Vec::new()),
     }));
-    let path = match events {
-        [event] => path(event),
-        _ => "/".to_owned(),
-    };
     let (subject, paragraphs) = match texts.len() {
         1 => texts.remove(0),
         all => (summary_subject(&texts[0].0, all), summary(texts)),
     };
-    let link = portal.map(|portal| format!("{portal}{path}"));
+    // The portal is for customers, and has no page about a server.
+    let link = None;
     Ok(Text {
         subject,
         paragraphs,
@@ -98,9 +95,11 @@ fn last_outages(
         let record = record?;
         if let Some(outages) = all.get_mut(&record.primary)
             && !query::route(view, &record.name)?.by_mx
-            && let Some(last) = query::outages(view, &record.name)?.pop()
+            && let Some(mut last) = query::outages(view, &record.name)?.pop()
             && !has_new_primary(view, &record.name, last.since)?
         {
+            // An outage counts all open mail, also what is deleted or on hold.
+            last.waiting = last.waiting.min(query::pending(view, &record.name)?);
             outages.push((record.name, last));
         }
     }
@@ -208,15 +207,38 @@ fn of_server(
     let mut paragraphs = match (news.topic, events) {
         (ServerTopic::Down, _) => down(&news.primary, first, affected.messages),
         (ServerTopic::Back, _) => back(&server, first, outages),
-        (_, [only]) => paragraphs(only),
-        (ServerTopic::BacklogDelivered, _) => reports(events),
+        (ServerTopic::Paused | ServerTopic::StillPaused, _) => paused(&news.primary, events),
+        (ServerTopic::BacklogDelivered, [_, _, ..]) => reports(events),
+        (_, [only]) => details(only),
         _ => {
             let example = format!("For example, {}:", to_unicode(&first.domain));
-            [example].into_iter().chain(paragraphs(first)).collect()
+            [example].into_iter().chain(details(first)).collect()
         }
     };
     paragraphs.extend(affected.list(&news.primary));
     (subject, paragraphs)
+}
+
+/// The event's paragraphs, with a command in place of its advice, which is for a customer.
+fn details(event: &Event) -> Vec<String> {
+    let mut event = event.clone();
+    if !event.fix.is_empty() {
+        event.fix = format!("For advice, run: holdfast domain show {}", event.domain);
+    }
+    paragraphs(&event)
+}
+
+fn paused(primary: &Primary, events: &[&Event]) -> Vec<String> {
+    let which = match events {
+        [only] => only.domain.clone(),
+        _ => format!("--primary {}", argument(primary)),
+    };
+    vec![format!(
+        "Delivery has been paused since {}, and begins again at {}. Queued mail is safe. To end the pause now, run: \
+         holdfast domain pause {which} --end",
+        Timestamp(events[0].since_ms).minute(),
+        Timestamp(events[0].until_ms).minute()
+    )]
 }
 
 fn down(primary: &Primary, first: &Event, messages: u64) -> Vec<String> {

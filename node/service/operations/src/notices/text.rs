@@ -392,7 +392,7 @@ fn outage_report(event: &Event) -> Vec<String> {
     paragraphs
 }
 
-pub(super) fn path(event: &Event) -> String {
+fn path(event: &Event) -> String {
     let page = match event.kind() {
         kind if event.domain.is_empty() || kind == EventKind::DomainSkipped => {
             return "/".to_owned();

@@ -21,6 +21,7 @@ pub(super) struct Domain {
     /// Since when its oldest mail has waited.
     pub(super) queued: Option<Timestamp>,
     pub(super) is_queued_long: bool,
+    /// Queued messages, without those that are refused, on hold or deleted.
     pub(super) messages: u64,
     /// Messages that expired and bounced since the nodes started.
     pub(super) bounced: u64,
@@ -75,7 +76,7 @@ impl Domain {
             primary: (!query::route(view, name)?.by_mx).then(|| record.primary.clone()),
             queued: waited(QUEUED_AFTER),
             is_queued_long: waited(QUEUED_LONG).is_some(),
-            messages: query::counts(view, name)?.messages,
+            messages: state.queued,
             is_expiry_routine: finished.expired + finished.missed == 0,
             listed_undelivered: State::UNDELIVERED
                 .iter()
