@@ -56,5 +56,10 @@ fn a_sender_that_is_blocked_in_the_console_is_rejected_by_every_node() {
         page.press("Remove");
         page.expect("No sender is blocked or allowed");
         wait_for_replies(&sandbox, 250);
+
+        page.fill("input[name=entry]", "bad,example");
+        page.press("Add the entry");
+        page.expect("is not an address, a domain or a network");
+        assert!(page.text().contains("Blocked and allowed senders"));
     });
 }

@@ -30,6 +30,7 @@ pub(crate) enum Sender {
     /// All other checks still apply. An address or a domain counts only for mail that passes SPF or DKIM for it.
     Allow(NewEntries),
     /// Remove entries from the list
+    #[command(alias = "unblock")]
     Remove(Entries),
     /// List the blocked and allowed senders and clients
     List {

@@ -133,7 +133,7 @@ impl SenderChange {
                 some_of(&unlisted, NAMED_MAX)
             );
             if listed.is_empty() {
-                let fix = "see the entries and their domains: holdfast sender list";
+                let fix = self.where_listed(view, now)?;
                 return Err(Error::not_found(missing).operator_fix(fix));
             }
             self.warnings
@@ -150,6 +150,21 @@ impl SenderChange {
             self.warnings.push(count(others, "more warning"));
         }
         Ok(self)
+    }
+
+    /// Advice for a removal that has found nothing. Usually it names the wrong domain.
+    fn where_listed(&self, view: &dyn KvRead, now: Timestamp) -> Result<String, KvError> {
+        let wanted: HashSet<_> = self.senders.iter().collect();
+        for entry in query::sender_entries(view, None, now) {
+            let SenderEntry { sender, domain, .. } = entry?;
+            if wanted.contains(&sender) {
+                return Ok(match domain {
+                    Some(name) => format!("{sender} has an entry for {name}: add --domain {name}"),
+                    None => format!("{sender} has an entry for all domains: leave out --domain"),
+                });
+            }
+        }
+        Ok("see the entries: holdfast sender list".to_owned())
     }
 
     fn commands(&self) -> impl Iterator<Item = Command> + Send {
@@ -227,6 +242,17 @@ fn describe(sender: &ListedSender) -> String {
         ListedSender::Domain(_) => format!("{sender} (with subdomains)"),
         ListedSender::Network(_) => format!("clients at {sender}"),
     }
+}
+
+/// Whether the entry allows a sender in vain, because a block covers it.
+pub fn is_overridden(
+    view: &dyn KvRead,
+    entry: &SenderEntry,
+    now: Timestamp,
+) -> Result<bool, KvError> {
+    let senders = std::slice::from_ref(&entry.sender);
+    let covering = query::covering_sender_entries(view, entry.domain.as_ref(), senders, now)?;
+    Ok(entry.is_allowed && covering.iter().any(|other| !other.is_allowed))
 }
 
 /// Which entries a person wants to see.

@@ -138,6 +138,10 @@ fn an_entry_covers_its_sender_and_its_domain_and_a_block_always_wins() {
     let warnings = apply(&mut state, wanted(Allow, allowed, "a.example"));
     assert_eq!(warnings.len(), 1);
     assert!(warnings[0].starts_with("ann@spam.example stays blocked by the entry spam.example"));
+    let entries = query::sender_entries(&state.kv, None, state.now).map(Result::unwrap);
+    let in_vain = entries.filter(|entry| is_overridden(&state.kv, entry, state.now).unwrap());
+    let in_vain = Vec::from_iter(in_vain.map(|entry| entry.sender.to_string()));
+    assert_eq!(in_vain, ["ann@spam.example"]);
     let cases = "\
         203.0.113.1 \"EVE\"@X.example b.example: block eve@x.example
         203.0.113.1 eve@x.example a.example: block eve@x.example
