@@ -31,12 +31,17 @@ fn a_described_message_is_found_at_any_node_and_only_admins_see_its_subject() {
         let held = sandbox.must("n1", &["mail", "hold", "--search", PASTED, "--yes"]);
         assert_eq!(held["messages"], 1);
 
+        let on_hold = sandbox.must("n1", &["mail", "list", "--on-hold"]);
+        let id = on_hold["id"].as_str().expect("an id");
+
         for (name, role, sees_subjects) in [("olga", "operator", false), ("ada", "admin", true)] {
             let session = Operator::add(&sandbox, name, role).session(&console);
             let web = console.clone().with_cookie(&session);
             let page = |typed| web.get(&format!("/domains/{DOMAIN}/mail?q={typed}")).body;
             let by_sender = page("bob%40sender.test");
             assert_eq!(by_sender.matches("/trace?id=").count(), 2, "{by_sender}");
+            let one = web.get(&format!("/trace?id={id}")).body;
+            assert_eq!(one.contains(SUBJECT), sees_subjects, "{role}");
             assert_eq!(by_sender.contains(SUBJECT), sees_subjects, "{role}");
             let by_subject = page("merger");
             assert_eq!(by_subject.contains("/trace?id="), sees_subjects, "{role}");

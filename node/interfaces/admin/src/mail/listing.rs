@@ -133,7 +133,7 @@ fn row_to_wire(row: &MailRow, queue: &Queue) -> wire::Mail {
         id: row.id.to_string(),
         domain: row.domain.to_string(),
         reverse_path: row.sender.clone(),
-        author: row.summary().from_address.clone(),
+        author: row.author_line(),
         recipients: row.addresses().map(str::to_owned).collect(),
         bytes: row.bytes,
         received_at_ms: row.received_at.0,

@@ -90,8 +90,16 @@ impl Filter {
 
     /// Why the options may have missed the mail that the person means.
     pub(super) fn hint(&self) -> Option<&'static str> {
-        self.from.as_ref().map(|_| {
-            "--from compares only the envelope's sender, which is often a bounce address. --search also reads the From header."
-        })
+        if self.from.is_some() {
+            Some(
+                "--from compares only the envelope's sender, which is often a bounce address. --search also reads the From header.",
+            )
+        } else if self.search.is_some() {
+            Some(
+                "Every word of --search must match, so leave out words such as Fwd:. A Message-ID needs its angle brackets.",
+            )
+        } else {
+            None
+        }
     }
 }

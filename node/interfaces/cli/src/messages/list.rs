@@ -21,8 +21,8 @@ use crate::output::{self, Now, Output, progress};
 /// Rows of a table without --limit.
 const ROWS_DEFAULT: u64 = 100;
 
-/// A table cuts a longer subject. JSON has all that the cluster stores of it.
-const SUBJECT_CHARS_MAX: usize = 60;
+/// A table cuts a longer header field. JSON has all that the cluster stores of it.
+const FIELD_CHARS_MAX: usize = 60;
 
 /// The time before each line about the progress of a search.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
@@ -49,7 +49,13 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<(), Failure> {
     if let Some(name) = which.names.first() {
-        return Err(Failure::new(missing_option(name), "").exit(Exit::Usage));
+        let text = match which.filter.search {
+            Some(_) => {
+                format!("{name:?} needs an option. Put all words of --search in one pair of quotes")
+            }
+            None => missing_option(name),
+        };
+        return Err(Failure::new(text, "").exit(Exit::Usage));
     }
     let failed = "the mail could not be listed";
     let limit = match which.limit {
@@ -94,7 +100,7 @@ pub(super) async fn run(
             output.json("mail/v1", &as_json(&mail))?;
         } else {
             listed += 1;
-            let lines = table.add(as_row(&mail, &wanted));
+            let lines = table.add(as_row(&mail, &wanted, which.filter.search.is_some()));
             output.lines(&lines)?;
             // Printed rows show the progress, and a line about it would break the table.
             if !lines.is_empty() {
@@ -148,7 +154,7 @@ fn states(which: &ListMail) -> Vec<String> {
 }
 
 /// Of several recipients, it shows the first that is `wanted`.
-fn as_row(mail: &Mail, wanted: &AddressPattern) -> ListedMail {
+fn as_row(mail: &Mail, wanted: &AddressPattern, with_author: bool) -> ListedMail {
     let now = Now(mail.now_ms);
     let all = &mail.recipients;
     let shown = all.iter().find(|it| wanted.matches(it)).or(all.first());
@@ -170,9 +176,13 @@ fn as_row(mail: &Mail, wanted: &AddressPattern) -> ListedMail {
         tries: mail.attempts.max(mail.tries).to_string(),
         state: state_in_words(mail, now),
         reason: output::plain(&without_error_numbers(&last_reason(mail))),
-        subject: (mail.subject.as_deref())
-            .map(|it| output::cut(&output::plain(it), SUBJECT_CHARS_MAX)),
+        author: with_author.then(|| shortened(&mail.author)),
+        subject: mail.subject.as_deref().map(shortened),
     }
+}
+
+fn shortened(field: &str) -> String {
+    output::cut(&output::plain(field), FIELD_CHARS_MAX)
 }
 
 /// The state, and what comes next.
@@ -287,7 +297,7 @@ mod tests {
             ("deleted", "deleted", "deleted"),
             ("notification", "notification", "notification"),
         ] {
-            assert_eq!(as_row(&mail(state), &"".into()).state, shown);
+            assert_eq!(as_row(&mail(state), &"".into(), false).state, shown);
             assert_eq!(as_json(&mail(state))["status"], status);
         }
     }

@@ -27,6 +27,8 @@ pub(super) struct ListedMail {
     pub(super) state: String,
     /// Why it waits or has ended. Empty: nothing is known.
     pub(super) reason: String,
+    /// The From header. Only a search for words shows it.
+    pub(super) author: Option<String>,
     /// `None`: the operator may not see subjects.
     pub(super) subject: Option<String>,
 }
@@ -146,9 +148,12 @@ impl Layout {
         let mut lines = vec![self.aligned(cells.map(|(_, cell)| cell))];
         if self.style == Style::Stacked {
             let addresses = format!("{} -> {} {reason}", row.from, row.to);
-            let subject = row.subject.iter().filter(|it| !it.is_empty());
-            let subject = subject.map(|it| format!("Subject: {it}"));
-            for text in [addresses].into_iter().chain(subject) {
+            let fields = [("From", &row.author), ("Subject", &row.subject)];
+            let fields = fields.into_iter().filter_map(|(name, value)| {
+                let value = value.as_deref().filter(|it| !it.is_empty())?;
+                Some(format!("{name}: {value}"))
+            });
+            for text in [addresses].into_iter().chain(fields) {
                 let wrapped = output::wrapped(&text, self.columns.saturating_sub(2));
                 lines.extend(wrapped.iter().map(|it| format!("  {it}")));
             }
@@ -188,6 +193,7 @@ fn cells<'a>(row: &'a ListedMail, reason: &'a str, style: Style) -> Vec<(&'stati
         ("TRIES", Some(row.tries.as_str())),
         ("STATE", Some(row.state.as_str())),
         ("LAST REPLY", if_wide(reason)),
+        ("AUTHOR", row.author.as_deref().and_then(if_wide)),
         ("SUBJECT", row.subject.as_deref().and_then(if_wide)),
     ];
     let shown = all.into_iter();
@@ -239,6 +245,7 @@ mod tests {
             tries: "12".into(),
             state: "queued, next try in 4s".into(),
             reason: (*reason).to_owned(),
+            author: None,
             subject: Some("Invoice 17 for the ferry".into()),
         };
         reasons.iter().enumerate().map(row).collect()

@@ -96,6 +96,7 @@ pub(super) async fn find(
     filter: MailFilter,
     limit: usize,
 ) -> Result<FoundMail, Error> {
+    let is_for_admin = filter.with_subject;
     let (filter, only) = with_hosts(cluster, filter, Some(names::parse(cluster, domain)?)).await?;
     let mut walk = Walk::new(Search::for_operator(filter), only);
     let until = Instant::now() + SEARCH_TIME_MAX;
@@ -112,7 +113,9 @@ pub(super) async fn find(
         let mut rows = Vec::new();
         for message in &mail {
             for mut row in Row::all_of(view, &case(view, message, &reports, now)?, "", now)? {
-                row.subject = plain(&message.summary().subject);
+                if is_for_admin {
+                    row.subject = author_and_subject(message);
+                }
                 rows.push(row);
             }
         }
@@ -121,6 +124,12 @@ pub(super) async fn find(
         Ok(FoundMail { rows, is_complete })
     });
     Ok(read.await?)
+}
+
+pub(super) fn author_and_subject(row: &MailRow) -> String {
+    let mut fields = vec![row.author_line(), row.summary().subject.clone()];
+    fields.retain(|field| !field.is_empty());
+    plain(&fields.join(" · "))
 }
 
 /// The message of a row, with only the row's recipients.

@@ -83,7 +83,7 @@ pub(super) struct Row {
     pub(super) id: Option<MessageId>,
     pub(super) at: Timestamp,
     pub(super) from: String,
-    /// Empty: the reader may not see it, or the ledger does not have it.
+    /// With its author. Empty: the reader may not see it, or the ledger does not have it.
     pub(super) subject: String,
     to: Vec<String>,
     pub(super) colour: &'static str,
@@ -241,7 +241,7 @@ async fn find_words(
     let filter = MailFilter {
         from: AddressPattern::new(&query.from),
         to: AddressPattern::new(&query.to),
-        description: MailDescription::of_operator(&query.words, BTreeSet::new())?,
+        description: MailDescription::of_operator(&query.words, with_subject, BTreeSet::new())?,
         with_subject,
         ..MailFilter::in_states(all_states())
     };
@@ -261,7 +261,7 @@ fn subject(view: &dyn KvRead, id: MessageId) -> Result<String, KvError> {
     let rows = search.message_rows(view, id)?;
     Ok(rows
         .first()
-        .map(|row| plain(&row.summary().subject))
+        .map(super::domain_mail::author_and_subject)
         .unwrap_or_default())
 }
 

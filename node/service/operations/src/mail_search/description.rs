@@ -34,7 +34,7 @@ impl MailDescription {
     pub fn of_operator(
         typed: &str,
         sees_subjects: bool,
-        identified: BTreeSet<MessageId>,
+        mut identified: BTreeSet<MessageId>,
     ) -> Result<Self, Error> {
         let words = Words::all(field_value(typed, "message-id:").unwrap_or(typed));
         if words.is_empty() {
@@ -45,6 +45,8 @@ impl MailDescription {
                 "a search for a subject needs the role admin",
             ));
         }
+        // A sender can quote the id in our 250 reply.
+        identified.extend(typed.trim().parse::<MessageId>());
         Ok(Self {
             words,
             identified: Arc::new(identified),

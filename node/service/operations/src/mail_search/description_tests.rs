@@ -90,6 +90,7 @@ fn words_find_the_author_for_every_operator_and_the_subject_only_for_an_admin() 
             ("To: joe@acme.test", &[1], &[1]),
             (&many_words, &[], &[2, 4]),
             ("lee@acme.test", &[5], &[5]),
+            (&id(3).to_string(), &[3], &[3]),
             ("<joe@acme.test>", &[1], &[1]),
         ] {
             let found = |is_admin| found(&state, described(typed, &[], is_admin));

@@ -210,6 +210,15 @@ impl MailRow {
         self.summary.as_deref().unwrap_or(&UNKNOWN)
     }
 
+    /// The name and the address in From.
+    pub fn author_line(&self) -> String {
+        let summary = self.summary();
+        match (&*summary.from_name, &*summary.from_address) {
+            ("", only) | (only, "") => only.to_owned(),
+            (name, address) => format!("{name} <{address}>"),
+        }
+    }
+
     /// Reads the header of a message that has no stored summary. Its body may still be on its way to this node.
     pub async fn read_summary(&mut self, cluster: &Cluster, until: Instant) -> Result<(), KvError> {
         if self.summary.is_some() {

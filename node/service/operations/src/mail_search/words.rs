@@ -3,11 +3,13 @@
 use holdfast_ledger::customers::inbox::CATCH_ALL;
 use holdfast_mail::Summary;
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::typed::{AddressPattern, field_value, without_mailto};
+use holdfast_mail::typed::{AddressPattern, bare, field_value, without_mailto};
 use holdfast_message::search::{lines, without_accents};
 
 /// Words of a customer's search. More are ignored, which only finds more.
 const WORDS_MAX: usize = 12;
+
+const QUOTES: &str = "'‘’‚“”„«»";
 
 /// Each word must be somewhere in the text, in any order, in any case, and with or without accents.
 #[derive(Clone, Debug, Default)]
@@ -58,9 +60,32 @@ pub fn split(typed: &str) -> impl Iterator<Item = &str> {
 }
 
 fn split_all(typed: &str) -> impl Iterator<Item = &str> {
-    let value = pasted_field(typed).map_or(typed, |(_, value)| value);
-    let words = value.split(is_separator);
-    words.map(without_mailto).filter(|word| !word.is_empty())
+    let value = match pasted_field(typed) {
+        Some((Field::Subject, subject)) => subject,
+        Some((_, value)) => without_display_name(value),
+        None => without_display_name(typed.trim()),
+    };
+    let words = value.split(is_separator).map(without_mailto);
+    // Mail programs and phones change the shape of quotes. In an address, an apostrophe is a letter.
+    let parts = words.flat_map(|word| {
+        let is_address = word.contains('@');
+        word.split(move |c| !is_address && QUOTES.contains(c))
+    });
+    parts.filter(|word| !word.is_empty())
+}
+
+/// The address in `Name <address>`. The name in a person's address book often differs from that in the message.
+fn without_display_name(value: &str) -> &str {
+    let address = bare(value);
+    let name = value
+        .strip_suffix('>')
+        .and_then(|it| it.strip_suffix(address));
+    let is_name = name.is_some_and(|it| it.ends_with('<') && !it.contains(['@', ':']));
+    if is_name && address.contains('@') {
+        address
+    } else {
+        value
+    }
 }
 
 fn pasted_field(typed: &str) -> Option<(Field, &str)> {
@@ -220,6 +245,10 @@ mod tests {
             ("From: Riverside <orders@m\u{fc}ller.example>", true),
             ("Subject: Angebot", true),
             ("Subject: Riverside", false),
+            ("Kimberly <kim@example.org>", true),
+            ("invoice boss@ <kim@example.org>", false),
+            ("Subject: Angebot <kim@example.org>", false),
+            ("„Angebot für“ Kim’s", true),
             ("From: kim@example.org", false),
             ("From: Angebot", false),
             ("To: Kim boss@example.org", true),
