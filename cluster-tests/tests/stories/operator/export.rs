@@ -135,7 +135,7 @@ fn an_admin_exports_mail_unchanged_and_on_record_also_without_a_quorum() {
         wait_for("each export in the trace", || {
             let trace = sandbox.ask("n1", &["mail", "trace", &ids[0]]).stdout;
             let trace = String::from_utf8_lossy(&trace);
-            let exports = trace.lines().filter(|it| it.contains("in an export"));
+            let exports = trace.lines().filter(|it| it.contains("for an export"));
             (exports.count() == 5).then_some(())
         });
     });

@@ -118,6 +118,7 @@ async fn send(out: &Pieces, part: Part) {
 fn state(state: ExportState, done: bool) -> Part {
     Part::State(wire::MailExportState {
         without_content: state.without_content,
+        deleted: state.deleted,
         may_be_behind: state.may_be_behind,
         is_unaudited: state.is_unaudited,
         done,

@@ -36,6 +36,8 @@ pub struct MailExport {
 pub struct ExportState {
     /// Selected messages whose content is no longer kept.
     pub without_content: u64,
+    /// Deleted or discarded messages that were left out, because neither their id nor their state was named.
+    pub deleted: u64,
     /// This node may lack mail that the cluster has.
     pub may_be_behind: bool,
     /// The cluster did not commit an audit entry. Only this node's log and history have the access.
@@ -113,6 +115,7 @@ impl MailExport {
         let (batch, selection) = read.await?;
         self.selection = (!batch.is_last).then_some(selection);
         self.state.without_content += batch.without_content;
+        self.state.deleted += batch.deleted;
         self.record.add(cluster, &batch.messages).await?;
         self.state.is_unaudited = self.record.is_unaudited();
         self.state.may_be_behind |= self.state.is_unaudited;

@@ -128,20 +128,20 @@ impl ExportRecord {
             for domain in &message.owners {
                 let (event, text) = if self.traced_messages <= TRACED_MESSAGES_MAX {
                     let event = history::about(history::READ, message.id);
-                    (event, "the original, in an export")
+                    (event, "the whole message, for an export")
                 } else if self.traced_domains.insert(domain.clone()) {
                     let event = history::trace_event(history::READ);
                     (
                         event,
-                        "messages that are not listed here, in a large export",
+                        "more messages, for an export that is too large to list",
                     )
                 } else {
                     continue;
                 };
                 events.push(TraceEvent {
                     domain: domain.to_string(),
-                    by: self.person.who.clone(),
-                    client: self.person.from.clone(),
+                    // An admin's origin can be a socket, which is no client's address.
+                    by: format!("{} from {}", self.person.who, self.person.from),
                     text: text.to_owned(),
                     ..event
                 });

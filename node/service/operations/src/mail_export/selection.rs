@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::{KvError, KvRead, Metered, query};
+use holdfast_ledger::{KvError, KvRead, Metered, State, query};
 use holdfast_mail::{Address, Domain, MessageId};
 
 use crate::mail_search::{MailFilter, MailRow, Search, Walk, address_fits, all_states, list_owner};
@@ -18,6 +18,8 @@ pub struct ExportSelection {
     filter: MailFilter,
     search: Search,
     only: Option<Domain>,
+    /// Deleted and discarded mail is mostly spam, so it is exported only by its id or its state.
+    skips_deleted: bool,
     /// A walk finds a message in each of its domains and states, and again if it changes its state meanwhile.
     seen: BTreeSet<MessageId>,
 }
@@ -39,6 +41,7 @@ pub(super) struct SelectedMessage {
 pub(super) struct ExportBatch {
     pub(super) messages: Vec<SelectedMessage>,
     pub(super) without_content: u64,
+    pub(super) deleted: u64,
     pub(super) is_last: bool,
 }
 
@@ -46,6 +49,7 @@ impl ExportSelection {
     /// Selects the mail that fits the filter: of `ids`, or without ids of all mail. A filter without states means all
     /// states.
     pub fn new(ids: Vec<MessageId>, mut filter: MailFilter, only: Option<Domain>) -> Self {
+        let skips_deleted = ids.is_empty() && filter.states.is_empty();
         if filter.states.is_empty() {
             filter.states = all_states().collect();
         }
@@ -60,6 +64,7 @@ impl ExportSelection {
             filter,
             search,
             only,
+            skips_deleted,
             seen: BTreeSet::new(),
         }
     }
@@ -97,6 +102,9 @@ impl ExportSelection {
             owners: BTreeSet::new(),
         };
         for row in rows.iter().filter(|row| row.has_content()) {
+            if self.skips_deleted && matches!(row.state, State::Deleted | State::Discarded) {
+                continue;
+            }
             message.owners.insert(owner(view, row)?);
             for recipient in &row.recipients {
                 if address_fits(view, &self.filter.to, &recipient.address)? {
@@ -107,6 +115,8 @@ impl ExportSelection {
         }
         if !message.owners.is_empty() {
             to.messages.push(message);
+        } else if rows.iter().any(MailRow::has_content) {
+            to.deleted += 1;
         } else if !rows.is_empty() {
             to.without_content += 1;
         }

@@ -8,7 +8,7 @@ use super::record::ExportRecord;
 use super::selection::SelectedMessage;
 use super::{ExportSelection, MailExport};
 use crate::Person;
-use crate::mail_search::MailFilter;
+use crate::mail_search::{MailFilter, State, all_states};
 
 fn with_domains(level: u32) -> TestState {
     let mut state = TestState::at_level(level);
@@ -80,7 +80,7 @@ fn a_message_comes_once_and_names_only_the_selected_recipients() {
     let mut state = with_domains(level::NEWEST);
     let all = ["bob@b.example", "ann@a.example", "joann@a.example"];
     let id = accept(&mut state, 1, &all);
-    dispose(&mut state, "b.example", Disposal::Discard, id);
+    dispose(&mut state, "b.example", Disposal::Hold, id);
     for ids in [Vec::new(), vec![id, id]] {
         let select = |to: &str, only: Option<&str>| {
             let filter = MailFilter {
@@ -103,7 +103,8 @@ fn a_message_comes_once_and_names_only_the_selected_recipients() {
 fn a_message_that_finishes_during_the_export_is_neither_repeated_nor_missed() {
     let mut state = with_domains(level::NEWEST);
     let ids = Vec::from_iter((1..=600).map(|n| accept(&mut state, n, &["ann@a.example"])));
-    let mut selection = everything();
+    let filter = MailFilter::in_states(all_states());
+    let mut selection = ExportSelection::new(Vec::new(), filter, None);
     let mut found = selection.next_batch(&state.kv).unwrap().messages;
     assert!((1..599).contains(&found.len()));
     for id in [ids[0], ids[599]] {
@@ -111,6 +112,21 @@ fn a_message_that_finishes_during_the_export_is_neither_repeated_nor_missed() {
     }
     found.extend(batches(&state, selection).into_iter().flatten());
     assert_eq!(Vec::from_iter(found.iter().map(|it| it.id)), ids);
+}
+
+#[test]
+fn deleted_mail_is_counted_and_comes_only_by_its_id_or_its_state() {
+    let mut state = with_domains(level::NEWEST);
+    let ids = [1, 2, 3].map(|n| accept(&mut state, n, &["ann@a.example"]));
+    dispose(&mut state, "a.example", Disposal::Delete, ids[0]);
+    dispose(&mut state, "a.example", Disposal::Discard, ids[1]);
+    let batch = everything().next_batch(&state.kv).unwrap();
+    assert_eq!((batch.messages.len(), batch.deleted), (1, 2));
+    let by_id = ExportSelection::new(ids.to_vec(), MailFilter::default(), None);
+    assert_eq!(recipients(&state, by_id).len(), 3);
+    let filter = MailFilter::in_states([State::Deleted, State::Discarded]);
+    let by_state = ExportSelection::new(Vec::new(), filter, None);
+    assert_eq!(recipients(&state, by_state).len(), 2);
 }
 
 #[test]

@@ -119,7 +119,7 @@ pub(super) async fn run(
 }
 
 impl ExportMail {
-    /// An empty list stands for all states.
+    /// With an empty list, the node chooses the states.
     fn states(&self) -> Vec<String> {
         let mut finished = self.ended.states();
         if finished.is_empty() && self.ended.since.is_some() {
@@ -133,6 +133,11 @@ impl ExportMail {
             Failure::new(NOTHING, format!("{}: {error}", path.display()))
                 .fix("choose a name that does not exist yet, in a folder that you can write to")
         };
+        if self.mbox.as_deref().or(self.maildir.as_deref()) == Some(Path::new("-")) {
+            let why = "an mbox or a Maildir cannot go to standard output";
+            let failure = Failure::new(NOTHING, why).exit(Exit::Usage);
+            return Err(failure.fix("give a new name in place of -"));
+        }
         match (&self.mbox, &self.maildir, self.ids.len()) {
             (Some(file), ..) => Ok(Box::new(
                 Mbox::create(file).map_err(|error| unusable(file, error))?,
@@ -240,9 +245,9 @@ impl Receiver {
         if self.unreadable > 0 {
             return self.left_out(NOTHING);
         }
-        let why = match self.state.without_content {
-            0 => filter.nothing_found(),
-            messages => no_content(messages),
+        let why = match &omissions(&self.state)[..] {
+            [] => filter.nothing_found(),
+            reasons => reasons.join("; "),
         };
         Failure::new(NOTHING, why).exit(Exit::NotFound)
     }
@@ -258,13 +263,14 @@ impl Receiver {
         };
         let messages = count(self.written, "message");
         let mut text = format!("{messages} written to {}.", path.display());
-        if self.state.without_content > 0 {
-            text += &format!(" Left out: {}.", no_content(self.state.without_content));
+        for reason in omissions(&self.state) {
+            text += &format!("\nLeft out: {reason}.");
         }
         let object = json!({
             "path": path.to_string_lossy(),
             "messages": self.written,
             "without_content": self.state.without_content,
+            "deleted": self.state.deleted,
             "unreadable": self.unreadable,
             "may_be_behind": self.state.may_be_behind,
             "audited": !self.state.is_unaudited,
@@ -286,9 +292,20 @@ async fn next_part(pieces: &mut Streaming<MailExportPiece>) -> Result<Part, Fail
     Err(Failure::new(NOTHING, why).exit(Exit::Unreachable))
 }
 
-fn no_content(messages: u64) -> String {
-    let messages = count(messages, "selected message");
-    format!("the content of {messages} is no longer kept")
+/// The mail that matches and is not written.
+fn omissions(state: &MailExportState) -> Vec<String> {
+    let mut reasons = Vec::new();
+    if state.without_content > 0 {
+        let messages = count(state.without_content, "selected message");
+        reasons.push(format!("the content of {messages} is no longer kept"));
+    }
+    if state.deleted > 0 {
+        let messages = count(state.deleted, "deleted or discarded message");
+        reasons.push(format!(
+            "{messages}, which only --deleted --discarded exports"
+        ));
+    }
+    reasons
 }
 
 fn warn_of_changes(old: &MailExportState, new: &MailExportState) {
