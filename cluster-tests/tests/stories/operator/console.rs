@@ -193,9 +193,14 @@ fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
         let operator = stranger.clone().with_cookie(&olga.session(&stranger));
         let reply = operator.send_form("/drills/start", &drill);
         assert_eq!(reply.code, 403, "the key of another session");
+        for (primary, is_listed) in [("127.0.0.1", true), ("mail.example.net", false)] {
+            let page = operator.get(&format!("/domains?primary={primary}")).body;
+            assert_eq!(page.contains("/domains/example.test"), is_listed, "{page}");
+        }
         for (path, code) in [
             ("/domains?q=%3Cscript%3E&plan=%3Cscript%3E&page=-1", 200),
             ("/domains?state=%3Cscript%3E", 422),
+            ("/domains?primary=%3Cscript%3E", 422),
             ("/domains/unknown.test", 404),
             ("/trace?id=%3Cscript%3E", 422),
             ("/drills/start?kind=node-loss&duration=9h", 422),

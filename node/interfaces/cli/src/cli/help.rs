@@ -88,6 +88,10 @@ const SHORT_HELP: &[(&str, &str)] = &[
         "holdfast mail trace",
         "from to client message-id since until",
     ),
+    (
+        "holdfast mail export",
+        "mbox maildir domain to search queued finished",
+    ),
     ("holdfast mail deliver", "all domain from to older dry-run"),
     (
         "holdfast mail redeliver",
@@ -122,7 +126,7 @@ const HABITS: &[(&str, &str)] = &[
         "log maillog",
         "holdfast mail trace --to ADDRESS; for the node's log: journalctl -u holdfast",
     ),
-    ("postcat", "holdfast mail show ID"),
+    ("postcat", "holdfast mail export ID"),
     (
         "postconf",
         "holdfast domain export; for this node: holdfast config check",

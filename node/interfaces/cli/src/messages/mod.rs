@@ -89,7 +89,7 @@ pub(crate) enum Mail {
     /// Write one message to standard output, or many to an mbox or a Maildir
     ///
     /// It needs the admin role, and the audit and the customer's log record it. Without an option for a state, it
-    /// selects all mail whose content is kept, also finished and deleted mail. It works without a quorum.
+    /// selects all mail whose content is kept, except deleted and discarded mail. It works without a quorum.
     #[command(after_help = EXPORT)]
     Export(ExportMail),
     /// Try delivery now, without waiting for the next attempt
@@ -181,7 +181,9 @@ async fn dispatch(global: &Global, command: Mail, output: Output) -> Result<(), 
 fn check_ids(verb: &str, ids: &[String]) -> Result<(), Failure> {
     for text in ids.iter().filter(|text| text.parse::<MessageId>().is_err()) {
         let verb = if verb == "show" { "list" } else { verb };
-        let (what, option) = if text.contains('@') {
+        let (what, option) = if text.contains('@') && verb == "trace" {
+            ("an address", format!("--to {text}   (or --from, or --message-id)"))
+        } else if text.contains('@') {
             ("an address", format!("--to {text}   (or --from)"))
         } else if !text.contains('.') || Domain::parse(text).is_err() {
             continue;
