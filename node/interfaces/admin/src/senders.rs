@@ -7,7 +7,7 @@ use holdfast_admin_proto::sender_change_request::Action;
 use holdfast_ledger::SenderEntry;
 use holdfast_operations::Error;
 use holdfast_operations::domains::names;
-use holdfast_operations::sender_list::{self, SenderAction, SenderRequest, SenderSearch};
+use holdfast_operations::domains::sender_list::{self, SenderAction, SenderRequest, SenderSearch};
 use holdfast_reports::ResultStream;
 
 use super::{Call, pages};

@@ -13,8 +13,6 @@
 //! | `people/` | a domain's people, from a file, a form or its source |
 //! | `inbox_links/` | links to inboxes, and their mail: by a button, on request, or automatically in an outage |
 //! | `mail_search/`, `mail_action/` | the one row of mail, its lists and searches; actions on mail |
-//! | `sender_list/` | blocked and allowed senders and clients |
-//! | `mail_export/` | gives an admin the content of messages, and records that |
 //! | `whereabouts/` | why a message waits or how it ended, in one sentence for each recipient |
 //! | `pickup/` | customers ask for their mail or fetch it: finger, ATRN, the portal |
 //! | `watch/`, `notices/` | reads the zones, surveys all states, and announces events; their targets, texts and forms |
@@ -47,7 +45,6 @@ pub mod erasure;
 mod error;
 pub mod inbox_links;
 pub mod mail_action;
-pub mod mail_export;
 pub mod mail_search;
 pub mod maintenance;
 pub mod notices;
@@ -57,7 +54,6 @@ pub mod pickup;
 pub mod provider;
 pub mod readiness;
 pub mod self_service;
-pub mod sender_list;
 pub mod signing;
 pub mod watch;
 pub mod whereabouts;

@@ -5,7 +5,9 @@ use holdfast_admin_proto::mail_export_piece::Part;
 use holdfast_context::Cluster;
 use holdfast_mail::MessageId;
 use holdfast_operations::Error;
-use holdfast_operations::mail_export::{ExportSelection, ExportState, ExportedContent, MailExport};
+use holdfast_operations::mail_search::export::{
+    ExportSelection, ExportState, ExportedContent, MailExport,
+};
 use holdfast_operations::mail_search::{Rights, Search};
 use holdfast_reports::ResultStream;
 use holdfast_reports::trace::message_id;

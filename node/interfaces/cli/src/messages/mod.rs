@@ -182,7 +182,10 @@ fn check_ids(verb: &str, ids: &[String]) -> Result<(), Failure> {
     for text in ids.iter().filter(|text| text.parse::<MessageId>().is_err()) {
         let verb = if verb == "show" { "list" } else { verb };
         let (what, option) = if text.contains('@') && verb == "trace" {
-            ("an address", format!("--to {text}   (or --from, or --message-id)"))
+            (
+                "an address",
+                format!("--to {text}   (or --from, or --message-id)"),
+            )
         } else if text.contains('@') {
             ("an address", format!("--to {text}   (or --from)"))
         } else if !text.contains('.') || Domain::parse(text).is_err() {

@@ -35,7 +35,7 @@ pub(super) struct MailQuery {
 }
 
 #[derive(Template)]
-#[template(path = "console/domain_mail.html")]
+#[template(path = "console/mail/search.html")]
 struct Page {
     frame: Frame,
     name: String,

@@ -10,7 +10,7 @@ use futures::stream;
 use holdfast_ledger::{KvError, KvRead, Role};
 use holdfast_mail::{Advised, MessageId};
 use holdfast_operations::Error;
-use holdfast_operations::mail_export::{ExportSelection, MailExport};
+use holdfast_operations::mail_search::export::{ExportSelection, MailExport};
 use holdfast_operations::mail_search::{MailFilter, MailRow, Rights, Search};
 use holdfast_reports::trace::message_id;
 

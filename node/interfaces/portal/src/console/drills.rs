@@ -38,7 +38,7 @@ pub(super) struct DrillForm {
 }
 
 #[derive(Template)]
-#[template(path = "console/drills.html")]
+#[template(path = "console/drills/list.html")]
 struct List {
     frame: Frame,
     /// The value and the label of each kind of drill.
@@ -71,7 +71,7 @@ struct Schedule {
 }
 
 #[derive(Template)]
-#[template(path = "console/drill_question.html")]
+#[template(path = "console/drills/question.html")]
 struct Question {
     frame: Frame,
     asked: DrillForm,
@@ -82,7 +82,7 @@ struct Question {
 }
 
 #[derive(Template)]
-#[template(path = "console/drill_report.html")]
+#[template(path = "console/drills/report.html")]
 struct Report {
     frame: Frame,
     drill: Summary,

@@ -9,7 +9,7 @@ use holdfast_config::notation;
 use holdfast_ledger::SenderEntry;
 use holdfast_mail::typed::bare;
 use holdfast_operations::Error;
-use holdfast_operations::sender_list::{self, SenderAction, SenderRequest, SenderSearch};
+use holdfast_operations::domains::sender_list::{self, SenderAction, SenderRequest, SenderSearch};
 
 use super::Console;
 use super::page::{Answer, Frame, Refusal, render, sentence};

@@ -1,4 +1,5 @@
-//! Operations on customers' domains: settings, recipients, state, DNS checks, and the set-up of their servers.
+//! Operations on customers' domains: settings, recipients, blocked and allowed senders, state,
+//! DNS checks, and the set-up of their servers.
 
 pub(crate) mod awaited;
 pub mod by_primary;
@@ -15,6 +16,7 @@ pub mod names;
 pub mod recipient_source;
 pub mod recipients;
 pub mod route;
+pub mod sender_list;
 pub mod settings;
 pub mod setup;
 pub mod state;

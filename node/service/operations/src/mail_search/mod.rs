@@ -9,6 +9,7 @@
 //! | `walk.rs`, `hosts.rs` | the pages of all domains; the subdomains that belong to a selected domain |
 //! | `index.rs`, `candidates.rs` | shortcuts for a search of much mail |
 //! | `tally.rs`, `rejected.rs` | the numbers of each state; mail that is in no list |
+//! | `export/` | gives an admin the content of messages, and records that |
 //!
 //! Queued and finished mail have one kind of row. What the rights hide does not match a search either. Only the lists
 //! of sent mail apply their rights in the portal. `../whereabouts/` says why a message waits.
@@ -17,6 +18,7 @@ mod candidates;
 mod description;
 #[cfg(test)]
 mod description_tests;
+pub mod export;
 mod filter;
 mod hosts;
 mod index;
