@@ -27,10 +27,11 @@ pub(super) fn check(top: &Command, matches: &ArgMatches) -> Result<(), clap::Err
         levels.push((command, inner));
     }
     let words = Vec::from_iter(levels[1..].iter().map(|(command, _)| command.get_name()));
-    if words.last().is_some_and(|last| is_among(last, READING)) {
+    let path = words.join(" ");
+    // An export that selects too much would give one customer the mail of all.
+    if words.last().is_some_and(|last| is_among(last, READING)) && path != "mail export" {
         return Ok(());
     }
-    let path = words.join(" ");
     let may_be_empty = |long| {
         MAY_BE_EMPTY
             .iter()
@@ -126,8 +127,8 @@ mod tests {
             reading.join(", "),
             "config check, doctor, status, top, events, cluster status, cluster dns, cluster acme show, \
              cluster recover inspect, domain export, domain from-postfix, domain list, domain outages, domain show, \
-             domain dns, domain check, mail list, mail show, mail trace, notify list, notify log, account list, \
-             account token list, plan list, plan show, usage, snapshot inspect, drill list, drill show, \
+             domain dns, domain check, mail list, mail show, mail trace, sender list, notify list, notify log, \
+             account list, account token list, plan list, plan show, usage, snapshot inspect, drill list, drill show, \
              drill schedule list, access list, access token list, audit"
         );
     }
