@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use holdfast_cluster_tests::harness::{Behaviour, DOMAINS, Run, apart, wait_for, within};
 use holdfast_cluster_tests::history::Framing;
 use holdfast_cluster_tests::random::Random;
-use holdfast_cluster_tests::story::pass;
 
 use crate::{ALWAYS_TRIED, test_time};
 
@@ -69,7 +68,7 @@ fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves
 
 #[test]
 #[ignore = "needs ops/test"]
-fn a_storm_with_a_flapping_primary_ends_with_an_empty_queue_without_a_flush() {
+fn after_a_storm_with_a_flapping_primary_only_mail_in_doubt_waits() {
     apart(|| {
         let mut run = Run::start();
         let mut random = Random::new(run.seed);
@@ -91,8 +90,9 @@ fn a_storm_with_a_flapping_primary_ends_with_an_empty_queue_without_a_flush() {
             let is_in_doubt = |line: &str| line.contains("was lost") && !line.contains("to MAIL");
             queued.lines().all(is_in_doubt).then_some(())
         });
+        // The retry of such mail has a real timer of half an hour, which `pass` does not move.
         wait_for("an empty queue", || {
-            pass(&run.sandbox, "31m");
+            run.sandbox.ask("n1", &["mail", "deliver", "--all"]);
             queued(&run).is_empty().then_some(())
         });
         assert_eq!(run.missing(), 0);
