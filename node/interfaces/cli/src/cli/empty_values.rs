@@ -27,11 +27,11 @@ pub(super) fn check(top: &Command, matches: &ArgMatches) -> Result<(), clap::Err
         levels.push((command, inner));
     }
     let words = Vec::from_iter(levels[1..].iter().map(|(command, _)| command.get_name()));
-    let path = words.join(" ");
     // An export that selects too much would give one customer the mail of all.
-    if words.last().is_some_and(|last| is_among(last, READING)) && path != "mail export" {
+    if words.last().is_some_and(|last| is_among(last, READING)) && words != ["mail", "export"] {
         return Ok(());
     }
+    let path = words.join(" ");
     let may_be_empty = |long| {
         MAY_BE_EMPTY
             .iter()

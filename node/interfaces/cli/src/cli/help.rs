@@ -243,7 +243,8 @@ mod tests {
     }
 
     /// Every name that the command line accepts and its help does not show, with the reason for it.
-    const HIDDEN: [(&str, &str); 10] = [
+    const HIDDEN: [(&str, &str); 11] = [
+        ("holdfast sender unblock", "people guess it from `block`"),
         ("holdfast generate", "only packages run it"),
         (
             "holdfast serve --die-with-parent",
