@@ -3,6 +3,7 @@
 use clap::Args;
 use holdfast_admin_proto::{MailListRequest, MailPrepareRequest};
 use holdfast_operations::domains::settings::parse_size;
+use holdfast_operations::mail_search::MailDescription;
 
 use super::now_for;
 use crate::cli::values::{self, Past};
@@ -94,10 +95,10 @@ impl Filter {
             Some(
                 "--from compares only the envelope's sender, which is often a bounce address. --search also reads the From header.",
             )
-        } else if self.search.is_some() {
-            Some(
+        } else if let Some(typed) = &self.search {
+            MailDescription::display_name_hint(typed).or(Some(
                 "Every word of --search must match, so leave out words such as Fwd:. A Message-ID needs its angle brackets.",
-            )
+            ))
         } else {
             None
         }

@@ -47,6 +47,12 @@ struct Page {
     rows: Vec<Row>,
 }
 
+impl Page {
+    fn hint(&self) -> Option<&'static str> {
+        MailDescription::display_name_hint(&self.typed)
+    }
+}
+
 pub(super) struct FoundMail {
     pub(super) rows: Vec<Row>,
     /// The search has reached the end of the domain's mail.

@@ -303,6 +303,10 @@ impl TraceQuery {
             .all(|it| it.is_empty())
     }
 
+    fn words_hint(&self) -> Option<&'static str> {
+        MailDescription::display_name_hint(&self.words)
+    }
+
     /// The id that a node has given to the message.
     fn own_id(&self) -> Option<MessageId> {
         typed::bare(&self.id)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_mail::MessageId;
 use holdfast_mail::typed::{bare, field_value, message_id_line};
 
-use super::words::{Text, Words};
+use super::words::{Text, Words, requires_display_name};
 use crate::Error;
 
 /// The default describes every message.
@@ -59,6 +59,13 @@ impl MailDescription {
         let (id, typed) = (bare(typed), typed.trim());
         let inside = typed.strip_prefix('<').and_then(|it| it.strip_suffix('>'));
         message_id_line(typed).or_else(|| inside.filter(|it| *it == id))
+    }
+
+    /// Advice for a text such as `Name <address>` that has found nothing.
+    pub fn display_name_hint(typed: &str) -> Option<&'static str> {
+        requires_display_name(typed).then_some(
+            "The words before the address must match too, and the message may have another name. Search for the address alone.",
+        )
     }
 
     /// Whether a subject could match, for an operator who sees subjects.

@@ -86,6 +86,9 @@ fn words_find_the_author_for_every_operator_and_the_subject_only_for_an_admin() 
             ("Ann Miller <ann1@supplier.example>", &[1][..], &[1][..]),
             ("miller invoice", &[], &[1, 3]),
             ("invoice kim@", &[], &[]),
+            ("invoice <kim@acme.test>", &[], &[]),
+            ("lunch <kim@acme.test>", &[], &[4]),
+            ("From: Annie <ann1@supplier.example>", &[1], &[1]),
             ("From: joe@acme.test", &[], &[]),
             ("To: joe@acme.test", &[1], &[1]),
             (&many_words, &[], &[2, 4]),
@@ -113,6 +116,20 @@ fn a_message_id_line_finds_only_its_message_and_brackets_find_an_address_too() {
     }
     for typed in ["joe@acme.test", "Joe <joe@acme.test>", "<a@b>, <c@d>"] {
         assert_eq!(MailDescription::message_id(typed), None, "{typed}");
+    }
+}
+
+#[test]
+fn only_a_display_name_that_must_match_gets_a_hint() {
+    for (typed, has_hint) in [
+        (" Annie <ann@a.example> ", true),
+        ("From: Annie <ann@a.example>", false),
+        ("Message-ID: <ann@a.example>", false),
+        ("<ann@a.example>", false),
+        ("invoice ann@a.example", false),
+    ] {
+        let hint = MailDescription::display_name_hint(typed);
+        assert_eq!(hint.is_some(), has_hint, "{typed}");
     }
 }
 

@@ -63,7 +63,8 @@ fn split_all(typed: &str) -> impl Iterator<Item = &str> {
     let value = match pasted_field(typed) {
         Some((Field::Subject, subject)) => subject,
         Some((_, value)) => without_display_name(value),
-        None => without_display_name(typed.trim()),
+        // In `invoice <bob@example.org>`, the first word is no name. Without it, an action would change too much mail.
+        None => typed,
     };
     let words = value.split(is_separator).map(without_mailto);
     // Mail programs and phones change the shape of quotes. In an address, an apostrophe is a letter.
@@ -86,6 +87,12 @@ fn without_display_name(value: &str) -> &str {
     } else {
         value
     }
+}
+
+/// Whether the text looks like `Name <address>`, and the name must match too.
+pub(super) fn requires_display_name(typed: &str) -> bool {
+    let typed = typed.trim();
+    pasted_field(typed).is_none() && !typed.starts_with('<') && without_display_name(typed) != typed
 }
 
 fn pasted_field(typed: &str) -> Option<(Field, &str)> {
@@ -245,7 +252,8 @@ mod tests {
             ("From: Riverside <orders@m\u{fc}ller.example>", true),
             ("Subject: Angebot", true),
             ("Subject: Riverside", false),
-            ("Kimberly <kim@example.org>", true),
+            ("To: Kimberly <kim@example.org>", true),
+            ("Kimberly <kim@example.org>", false),
             ("invoice boss@ <kim@example.org>", false),
             ("Subject: Angebot <kim@example.org>", false),
             ("„Angebot für“ Kim’s", true),
