@@ -39,10 +39,14 @@ fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_recipient() {
             let add = ["domain", "recipients", "new.test", "--add", name];
             run.sandbox.must(&leader, &add);
         };
+        let sender_list = |verb| run.sandbox.must(&leader, &["sender", verb, "flood.test"]);
+        let ask_as_blocked = || offer(address, "eve@flood.test", "ann@new.test", 100);
+        sender_list("block");
         list("ann");
         wait_for("the list", || {
             (ask("joe@new.test").code == 550).then_some(())
         });
+        assert_eq!(ask_as_blocked().code, 550);
 
         set_lines(SLOW);
         let mut letter = run.load.letter();
@@ -51,11 +55,13 @@ fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_recipient() {
         let session = Session::open(&leader, run.sandbox.node(&leader).smtp).expect("a session");
         let given = session.give(&run.load, &letter, false);
         assert_eq!(given.expect("an answer").0, 250);
+        sender_list("remove");
         list("joe");
         sleep(HEARTBEATS);
         let answer = ask("joe@new.test");
         assert!(answer.text.contains("catching up"), "{}", answer.text);
         assert_eq!(answer.code, 451);
+        assert_eq!(ask_as_blocked().code, 451);
         assert_eq!(ask(&format!("joe@{}", DOMAINS[0])).code, 250);
 
         set_lines(Quality::default());

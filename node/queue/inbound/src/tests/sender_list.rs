@@ -1,7 +1,13 @@
 //! Blocked and allowed senders and clients.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use holdfast_fixtures::dns::name_server;
 use holdfast_ledger::{Filter, SenderCheck};
+use holdfast_mail::Network;
+use mail_auth::crypto::Ed25519Key;
+use mail_auth::dkim::DkimSigner;
+use mail_auth::headers::HeaderWriter;
 
 use super::filters::rspamd;
 use super::pass_through::passing;
@@ -149,5 +155,82 @@ async fn an_allowed_client_or_authenticated_sender_skips_the_filters_and_nothing
     node.set_policy("foo.example", full).await;
     let reply = send(&sessions, OWN_SERVER, "ann@good.example", "hello").await;
     assert!(reply.starts_with("RCPT: 452"), "{reply}");
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn behind_a_proxy_a_block_applies_to_the_client_in_the_header() {
+    let node = TestNode::open().await;
+    // The second entry is the proxy's own address.
+    for client in [FORGER, "127.0.0.1"] {
+        list(&node, None, client, false).await;
+    }
+    let listener = any_port().behind(&[Network::parse("127.0.0.1").unwrap()]);
+    let address = listener.address().unwrap();
+    let serving = tokio::spawn(run(
+        node.options.clone(),
+        dependencies(&node.cluster, &[name_server(Vec::new()).await]),
+        vec![(ListenerKind::Exchange, listener)],
+        node.stop.clone(),
+    ));
+    for (source, expected) in [
+        (FORGER, "550 5.7.1 mail from 198.51.100.66 is blocked"),
+        (OWN_SERVER, "250"),
+    ] {
+        let mut client = Client::connect(address).await;
+        let header = format!("PROXY TCP4 {source} 192.0.2.1 40000 25");
+        client.expect(&header, "220").await;
+        client.expect("EHLO c.example", "250").await;
+        client.expect("MAIL FROM:<ann@a.example>", "250").await;
+        client.expect_rcpt("a", expected).await;
+    }
+    node.stop.cancel();
+    serving.await.unwrap();
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dkim_signature_of_its_own_domain_authenticates_an_allowed_sender() {
+    let node = TestNode::open().await;
+    node.set(|options| {
+        options.filters = Arc::new(Filters::new(&holdfast_config::Filters {
+            blocklists: vec!["zen.example".to_owned()],
+            ..holdfast_config::Filters::default()
+        }));
+    });
+    let secret = Ed25519Key::generate_pkcs8().unwrap();
+    let key = || Ed25519Key::from_pkcs8_der(&secret).unwrap();
+    let public = BASE64.encode(key().public_key());
+    let record = format!("v=DKIM1; k=ed25519; p={public}");
+    let zone = vec![
+        ("66.100.51.198.zen.example", "A 127.0.0.4".to_owned()),
+        ("good.example", "v=spf1 ip4:198.51.100.9 -all".to_owned()),
+        ("s._domainkey.good.example", record.clone()),
+        ("s._domainkey.other.example", record),
+    ];
+    let sessions = Sessions::on_node(&node, &[name_server(zone).await]);
+    node.observe(Some("refused")).await;
+    list(&node, None, "good.example", true).await;
+    let change = PolicyChange {
+        filter: Some(Filter::Refuse.into()),
+        sender_check: Some(SenderCheck::Off.into()),
+        ..PolicyChange::default()
+    };
+    node.set_policy("foo.example", change).await;
+    let content = "From: ann@good.example\r\n\r\nhi\r\n";
+    for (signed_by, added, expected) in [
+        ("good.example", "", "250"),
+        ("good.example", "more\r\n", "554 5.7.1 the blocklist"),
+        ("other.example", "", "554 5.7.1 the blocklist"),
+    ] {
+        let signer = DkimSigner::from_key(key()).domain(signed_by).selector("s");
+        let signature = signer.headers(["From"]).sign(content.as_bytes()).unwrap();
+        let mut client = sessions.client(FORGER).await;
+        client
+            .begin_data("ann@good.example", &["a@foo.example"])
+            .await;
+        let message = format!("{}{content}{added}.", signature.to_header());
+        client.expect(&message, expected).await;
+    }
     node.close().await;
 }
