@@ -24,7 +24,7 @@ use holdfast_operations::domains::by_primary::PrimarySelector;
 use holdfast_operations::domains::change::{self, Change, Changed};
 use holdfast_operations::domains::consequences::with_follow_plan;
 use holdfast_operations::domains::contract::retired;
-use holdfast_operations::domains::explain::{BY_MX, REFUSED_MAX, Units};
+use holdfast_operations::domains::explain::{BY_MX, REFUSED_MAX, Units, primary_text};
 use holdfast_operations::domains::lifetime::Shortened;
 use holdfast_operations::domains::names::{current_record, parse};
 use holdfast_operations::domains::state::{Audience, DomainState};
@@ -103,7 +103,11 @@ fn brief_to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, Kv
     };
     let name = &record.name;
     let used = query::quota_used(view, &record.name)?;
+    let mx_server = query::domain_server(view, &record)?.filter(|_| domain.primary == BY_MX);
     Ok(wire::Domain {
+        mx_server: mx_server
+            .map(|it| primary_text(&it.primary))
+            .unwrap_or_default(),
         shortened: Shortened::running(view, name, now())?
             .as_ref()
             .map(shortened_to_wire),

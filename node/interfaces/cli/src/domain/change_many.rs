@@ -6,6 +6,7 @@ use std::sync::Arc;
 use holdfast_admin_proto::{Domain as Shown, RouteSetRequest};
 use holdfast_mail::address::to_unicode;
 use holdfast_operations::domains::by_primary::PrimarySelector;
+use holdfast_operations::domains::explain::BY_MX;
 use holdfast_operations::domains::state::quota::Limit;
 
 use super::change::{self, DomainChange, Existence};
@@ -48,7 +49,8 @@ pub(super) async fn run(
         route: change::checked_route(asked, FAILED)?,
         asked: asked.clone(),
     });
-    let names = selection::names(client, primary, FAILED, |_| true).await?;
+    let changes_route = asked.primary.is_some() || template.route.is_some();
+    let names = select(client, primary, changes_route, output).await?;
     output.warn(Limit::Quota.warning(asked.settings.0.quota_bytes));
     let (names, trials) = preview(&template, names, output).await?;
     let domains = output::count(names.len() as u64, "domain");
@@ -79,6 +81,35 @@ pub(super) async fn run(
         );
     }
     Ok(())
+}
+
+/// A host's new primary or route is not for the domains that follow their MX records. They would stop following them,
+/// or take the host's login to their next MX.
+async fn select(
+    client: &Client,
+    primary: &PrimarySelector,
+    changes_route: bool,
+    output: Output,
+) -> Result<Vec<String>, Failure> {
+    let all = selection::names(client, primary, FAILED, |_| true).await?;
+    if !changes_route || *primary == PrimarySelector::ByMx {
+        return Ok(all);
+    }
+    let named = selection::names(client, primary, FAILED, |it| it.primary != BY_MX).await?;
+    if named.is_empty() {
+        let why = format!(
+            "all domains of {primary} have the primary {BY_MX}, and follow their MX records"
+        );
+        return Err(Failure::new(FAILED, why)
+            .fix("change their MX records, or run the command for each domain by its name"));
+    }
+    if named.len() < all.len() {
+        let others = output::count((all.len() - named.len()) as u64, "domain");
+        output.remark(&format!(
+            "This leaves out {others} with the primary {BY_MX}."
+        ));
+    }
+    Ok(named)
 }
 
 /// Prints what would change. Returns the domains for which the change is possible.

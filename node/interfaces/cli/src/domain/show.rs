@@ -1,9 +1,11 @@
 //! `holdfast domain show` and `domain list`, and the JSON form of a domain.
 
 use holdfast_admin_proto::{Domain as Shown, DomainFilter, DomainList, DomainState, Problem};
+use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
 use holdfast_operations::domains::by_primary::PrimarySelector;
 use holdfast_operations::domains::mx_coverage::MxCoverage;
+use holdfast_operations::domains::state::Kind;
 use serde_json::{Value, json};
 
 use super::recipients::{self, source};
@@ -108,7 +110,7 @@ impl FoundDomains {
         let mut page = self.pages.next(failed).await?.map(|page| page.domains);
         // A node of 0.6.0 ignores the filter's primary, and sends all domains.
         if let (Some(domains), Some(primary)) = (&mut page, &self.primary) {
-            domains.retain(|domain| primary.matches_shown(&domain.primary));
+            domains.retain(|domain| primary.matches_shown(&domain.primary, &domain.mx_server));
         }
         Ok(page)
     }
@@ -138,7 +140,7 @@ impl ProvenDomains {
 }
 
 fn row(domain: &Shown) -> [String; 7] {
-    let state = domain.state.as_ref().map_or("-", |state| &state.word);
+    let state = state_text(domain);
     [
         to_unicode(&domain.name).into_owned(),
         domain.primary.clone(),
@@ -148,9 +150,20 @@ fn row(domain: &Shown) -> [String; 7] {
         or_none(&domain.plan),
         match mx_coverage(domain).shortfall() {
             Some(shortfall) => format!("{state} ({shortfall})"),
-            None => state.to_owned(),
+            None => state,
         },
     ]
+}
+
+/// The gravest problem, and a pause that it would hide.
+fn state_text(domain: &Shown) -> String {
+    let state = domain.state.as_ref().map_or("-", |state| &state.word);
+    let until = Timestamp(domain.paused_until_ms);
+    let paused = Kind::Paused { until }.word();
+    if domain.paused_until_ms == 0 || state == paused {
+        return state.to_owned();
+    }
+    format!("{state}, {paused}")
 }
 
 fn mx_coverage(domain: &Shown) -> MxCoverage {
@@ -200,5 +213,30 @@ pub(super) fn or_none(plan: &str) -> String {
     match plan {
         "" => "none".to_owned(),
         plan => plan.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_graver_problem_does_not_hide_a_pause() {
+        for (word, paused_until_ms, expected) in [
+            ("full", 0, "full"),
+            ("full", 1, "full, paused"),
+            ("paused", 1, "paused"),
+        ] {
+            let state = DomainState {
+                word: word.to_owned(),
+                ..DomainState::default()
+            };
+            let domain = Shown {
+                state: Some(state),
+                paused_until_ms,
+                ..Shown::default()
+            };
+            assert_eq!(state_text(&domain), expected);
+        }
     }
 }

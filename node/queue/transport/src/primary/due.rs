@@ -11,7 +11,6 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, DomainRecord, Reach};
 use holdfast_ledger::{KvError, KvRead, Primary};
 use holdfast_mail::{Domain, NodeId, Timestamp};
-use holdfast_smtp::PORT;
 
 use super::server::Server;
 use holdfast_context::rank::rank;
@@ -153,12 +152,7 @@ impl ServerChanges {
 
 /// The host that the domain's mail goes to first. `None`: its MX records were not read yet.
 fn first_host(view: &dyn KvRead, record: &DomainRecord) -> Result<Option<Primary>, KvError> {
-    if !query::route(view, &record.name)?.by_mx {
-        return Ok(Some(record.primary.clone()));
-    }
-    let zone = query::zone(view, &record.name)?.and_then(|it| it.zone);
-    let host = zone.and_then(|it| it.first_mx.into_iter().next());
-    Ok(host.map(|host| Primary { host, port: PORT }))
+    Ok(query::domain_server(view, record)?.map(|server| server.primary))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::Error;
 pub enum PrimarySelector {
     /// The domains whose primary is found by their MX records.
     ByMx,
-    /// This host, at any port.
+    /// This host, at any port. It can be the configured primary or the first MX.
     Host(String),
     HostAndPort(Primary),
 }
@@ -41,32 +41,28 @@ impl PrimarySelector {
         Ok(Self::Host(primary.host))
     }
 
-    /// Whether it selects this primary. The stored host has no meaning if the primary is found `by_mx`.
-    pub fn matches(&self, primary: &Primary, by_mx: bool) -> bool {
+    /// Whether it selects a domain with this server, as [`query::domain_server`] gives it.
+    pub fn matches(&self, server: Option<&Primary>, by_mx: bool) -> bool {
         match self {
             Self::ByMx => by_mx,
-            Self::Host(host) => !by_mx && is_same_host(host, &primary.host),
+            Self::Host(host) => server.is_some_and(|it| is_same_host(host, &it.host)),
             Self::HostAndPort(Primary { host, port }) => {
-                !by_mx && *port == primary.port && is_same_host(host, &primary.host)
+                server.is_some_and(|it| *port == it.port && is_same_host(host, &it.host))
             }
         }
     }
 
-    /// Whether it selects the primary that a list of domains shows as this text.
-    pub fn matches_shown(&self, shown: &str) -> bool {
-        match shown {
-            BY_MX => *self == Self::ByMx,
-            shown => parse_primary(shown).is_ok_and(|primary| self.matches(&primary, false)),
-        }
+    /// Whether it selects a domain for which a list has these texts. `mx_server` is empty if it is not known.
+    pub fn matches_shown(&self, primary: &str, mx_server: &str) -> bool {
+        let by_mx = primary == BY_MX;
+        let server = parse_primary(if by_mx { mx_server } else { primary });
+        self.matches(server.ok().as_ref(), by_mx)
     }
 
     /// Whether it selects this domain.
     pub fn selects(&self, view: &dyn KvRead, record: &DomainRecord) -> Result<bool, KvError> {
-        // Most domains differ in their host, and their route need not be read.
-        if *self != Self::ByMx && !self.matches(&record.primary, false) {
-            return Ok(false);
-        }
-        Ok(self.matches(&record.primary, query::route(view, &record.name)?.by_mx))
+        let server = query::domain_server(view, record)?.map(|server| server.primary);
+        Ok(self.matches(server.as_ref(), query::route(view, &record.name)?.by_mx))
     }
 
     /// The selected domains, sorted by name. It fails if there is none, so the list is never empty.
@@ -127,6 +123,9 @@ impl fmt::Display for PrimarySelector {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_fixtures::ledger::TestState;
+    use holdfast_ledger::level;
+
     use super::*;
 
     fn selects(typed: &str, primary: &str) -> bool {
@@ -136,7 +135,7 @@ mod tests {
             PrimarySelector::parse(&selector.to_string()).unwrap(),
             selector
         );
-        selector.matches_shown(primary)
+        selector.matches_shown(primary, "")
     }
 
     #[test]
@@ -174,14 +173,46 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_that_follows_its_mx_records_is_not_selected_by_its_stored_host() {
-        let stored = parse_primary("mail.example.net").unwrap();
-        let selects = |typed| {
-            PrimarySelector::parse(typed)
-                .unwrap()
-                .matches(&stored, true)
+    fn a_domain_that_follows_its_mx_records_is_selected_by_its_first_mx_and_by_mx() {
+        let mut state = TestState::at_level(level::NEWEST);
+        for name in [
+            "named.example",
+            "one.example",
+            "two.example",
+            "unchecked.example",
+            "wrong.example",
+        ] {
+            state.add(name);
+        }
+        state.follow_mx("one.example", &["mail.example"]);
+        state.follow_mx("two.example", &["a.mail.example", "mail.example"]);
+        state.follow_mx("unchecked.example", &[]);
+        state.follow_mx("wrong.example", &["$(id).example"]);
+        let selected = |selector: PrimarySelector| {
+            let domains = selector.read(&state.kv).unwrap();
+            Vec::from_iter(domains.iter().map(Domain::as_str)).join(" ")
         };
-        assert!(selects("mx"));
-        assert!(!selects("mail.example.net"));
+        for (typed, expected) in [
+            ("mail.example", "named.example one.example"),
+            ("mail.example:25", "named.example one.example"),
+            ("mail.example:2525", ""),
+            ("a.mail.example", "two.example"),
+            (
+                "mx",
+                "one.example two.example unchecked.example wrong.example",
+            ),
+        ] {
+            assert_eq!(selected(PrimarySelector::parse(typed).unwrap()), expected);
+        }
+        assert_eq!(selected(PrimarySelector::Host("$(id).example".into())), "");
+    }
+
+    #[test]
+    fn the_command_line_keeps_the_domains_that_a_node_has_selected_by_their_first_mx() {
+        let [host, mx] = ["mail.example:25", "mx"].map(|it| PrimarySelector::parse(it).unwrap());
+        assert!(host.matches_shown("mx", "mail.example:25"));
+        assert!(!host.matches_shown("mx", "other.example:25"));
+        assert!(!host.matches_shown("mx", ""));
+        assert!(mx.matches_shown("mx", "mail.example:25") && mx.matches_shown("mx", ""));
     }
 }

@@ -201,8 +201,10 @@ impl Listing {
                 .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
             {
                 let terms = &order.terms;
-                let has_primary = (self.primary.as_ref())
-                    .is_none_or(|it| it.matches(&terms.primary, terms.by_mx));
+                // The zone of an order is not checked.
+                let server = (!terms.by_mx).then_some(&terms.primary);
+                let has_primary =
+                    (self.primary.as_ref()).is_none_or(|it| it.matches(server, terms.by_mx));
                 if has_primary
                     && has_plan(&terms.plan)
                     && has_state(&DomainState::of_order(view, order)?)

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use holdfast_ledger::customers::notice::Event;
-use holdfast_ledger::customers::notice::by_server::{ServerNews, ServerTopic, has_new_primary};
+use holdfast_ledger::customers::notice::by_server::{ServerNews, ServerTopic};
 use holdfast_ledger::{KvError, KvRead, Outage, Primary, query};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::own_sentences::without_error_numbers;
@@ -17,6 +17,7 @@ use holdfast_mail::{Domain, Timestamp};
 use super::text::{NAMED_MAX, Text, paragraphs, subject, summary_subject};
 use crate::domains::by_primary::server_name;
 use crate::domains::explain::primary_text;
+use crate::domains::state::Audience;
 
 /// Events with the same news, or one event that is about no server.
 struct Item<'a> {
@@ -35,7 +36,7 @@ pub(super) fn for_operators(
 ) -> Result<Text, KvError> {
     let items = items(view, events)?;
     if items.iter().all(|item| item.news.is_none()) {
-        return Ok(Text::from_events(events, portal));
+        return Ok(Text::for_audience(events, portal, Audience::Operator));
     }
     let outages = last_outages(view, &items)?;
     let mut texts = Vec::from_iter(items.iter().map(|item| match &item.news {
@@ -93,13 +94,11 @@ fn last_outages(
     }
     for record in query::all_domains(view) {
         let record = record?;
-        if let Some(outages) = all.get_mut(&record.primary)
-            && !query::route(view, &record.name)?.by_mx
-            && let Some(mut last) = query::outages(view, &record.name)?.pop()
-            && !has_new_primary(view, &record.name, last.since)?
+        if let Some(server) = query::domain_server(view, &record)?
+            && let Some(outages) = all.get_mut(&server.primary)
+            && let Some(last) = query::outages(view, &record.name)?.pop()
+            && server.unchanged_since(last.since).is_some()
         {
-            // An outage counts all open mail, also what is deleted or on hold.
-            last.waiting = last.waiting.min(query::pending(view, &record.name)?);
             outages.push((record.name, last));
         }
     }
@@ -130,7 +129,8 @@ impl<'a> Affected<'a> {
         counts: impl Fn(&Outage) -> bool,
     ) -> Self {
         let outages = outages.iter().filter(|(_, outage)| counts(outage));
-        let outages = outages.map(|(domain, outage)| (domain.as_str(), outage.messages()));
+        // Mail that was deleted or has expired is not waiting for the server.
+        let outages = outages.map(|(domain, it)| (domain.as_str(), it.waiting + it.delivered));
         let events = events.iter().map(|event| {
             let messages = event.queued + event.delivered + event.undelivered;
             (event.domain.as_str(), messages)
@@ -219,13 +219,8 @@ fn of_server(
     (subject, paragraphs)
 }
 
-/// The event's paragraphs, with a command in place of its advice, which is for a customer.
 fn details(event: &Event) -> Vec<String> {
-    let mut event = event.clone();
-    if !event.fix.is_empty() {
-        event.fix = format!("For advice, run: holdfast domain show {}", event.domain);
-    }
-    paragraphs(&event)
+    paragraphs(event, Audience::Operator)
 }
 
 fn paused(primary: &Primary, events: &[&Event]) -> Vec<String> {
@@ -296,7 +291,7 @@ fn reports(events: &[&Event]) -> Vec<String> {
         count(delivered, "message")
     );
     let open = events.iter().filter(|it| !is_all_delivered(it));
-    let open = summary(open.map(|it| (subject(it), paragraphs(it))).collect());
+    let open = summary(open.map(|it| (subject(it), details(it))).collect());
     [sum].into_iter().chain(open).collect()
 }
 
@@ -384,11 +379,77 @@ mod tests {
         state.enter(local_primary(domain("a.example"), 2525));
         for events in events {
             let text = for_operators(&state.kv, &events, None).unwrap();
-            assert_eq!(text, Text::from_events(&events, None));
+            assert_eq!(text.subject, subject(&events[0]));
         }
         let other = [event(&state, EventKind::ServerDown, "other.example")];
-        let subject = for_operators(&state.kv, &other, None).unwrap().subject;
-        assert_eq!(subject, "127.0.0.1:2525 is down: other.example, 1 message");
+        let text = for_operators(&state.kv, &other, None).unwrap();
+        assert_eq!(
+            text.subject,
+            "127.0.0.1:2525 is down: other.example, 1 message"
+        );
+    }
+
+    #[test]
+    fn a_domain_with_the_primary_mx_counts_for_the_first_mx_that_it_had_when_it_failed() {
+        let mut state = outage();
+        let by_mx = [
+            ("mx.example", &["mail.example"][..]),
+            ("moved.example", &["old.example"]),
+            ("unchecked.example", &[]),
+        ];
+        for (name, hosts) in by_mx {
+            state.add(name);
+            state.follow_mx(name, hosts);
+            state.observe(name, false);
+        }
+        let events = by_mx.map(|(name, _)| [event(&state, EventKind::ServerDown, name)]);
+        state.pass(Duration::from_secs(600));
+        state.follow_mx("mx.example", &["mail.example", "second.example"]);
+        state.follow_mx("moved.example", &["mail.example"]);
+        let texts = events.map(|events| for_operators(&state.kv, &events, None).unwrap());
+        assert!(
+            texts[0]
+                .body()
+                .contains("The domains: a.example, b.example, mx.example.")
+        );
+        assert_eq!(
+            texts.map(|text| text.subject),
+            [
+                "mail.example is down: 3 domains, 3 messages",
+                "The mail server of moved.example is down",
+                "The mail server of unchecked.example is down",
+            ]
+        );
+    }
+
+    #[test]
+    fn a_notice_about_one_domain_gives_an_operator_a_command() {
+        let mut state = outage();
+        state.follow_mx("c.example", &[]);
+        for (kind, command) in [
+            (EventKind::QuotaFull, "domain set c.example --quota"),
+            (EventKind::DeliveryPaused, "domain pause c.example --end"),
+            (EventKind::ServerDown, "domain pause c.example --for"),
+            (EventKind::MailUndelivered, "mail list --domain c.example"),
+            (
+                EventKind::ServerChangeRequested,
+                "domain cancel-server-change c.example",
+            ),
+            (EventKind::ServerChanged, "domain pause c.example --for"),
+            (EventKind::SourceFailed, "domain show c.example"),
+        ] {
+            let events = [Event {
+                fix: "Ask your provider.".to_owned(),
+                ..event(&state, kind, "c.example")
+            }];
+            let body = for_operators(&state.kv, &events, None).unwrap().body();
+            assert!(body.contains(&format!("run: holdfast {command}")), "{body}");
+            assert!(
+                !body.contains("provider") && !body.contains("portal"),
+                "{body}"
+            );
+            assert!(!Text::from_events(&events, None).body().contains("holdfast"));
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use holdfast_mail::{Domain, Timestamp};
 use super::{alarm_text, server_text};
 use crate::domains::explain::primary_text;
 use crate::domains::feeds::silence::FeedGap;
-use crate::domains::state::addresses_wait;
+use crate::domains::state::{Audience, addresses_wait};
 
 /// The most events that a summary lists.
 pub(super) const NAMED_MAX: usize = 20;
@@ -45,10 +45,14 @@ impl Text {
         text.await
     }
 
-    /// One text for all of these events. `portal` is its URL.
+    /// One text for all of these events, for a customer or a program. `portal` is its URL.
     pub fn from_events(events: &[Event], portal: Option<&str>) -> Self {
+        Self::for_audience(events, portal, Audience::Customer)
+    }
+
+    pub(super) fn for_audience(events: &[Event], portal: Option<&str>, audience: Audience) -> Self {
         let (subject, paragraphs, path) = match events {
-            [event] => (subject(event), paragraphs(event), path(event)),
+            [event] => (subject(event), paragraphs(event, audience), path(event)),
             _ => {
                 // An alarm must not be lost among the events of many domains.
                 let (alarms, others): (Vec<_>, Vec<_>) =
@@ -162,18 +166,19 @@ fn about(event: &Event) -> String {
     }
 }
 
-pub(super) fn paragraphs(event: &Event) -> Vec<String> {
+pub(super) fn paragraphs(event: &Event, audience: Audience) -> Vec<String> {
     let (since, until) = (Timestamp(event.since_ms), Timestamp(event.until_ms));
     let (from, to) = (since.minute(), until.minute());
     let queued = format!("{} queued, and safe.", count_is(event.queued, "message"));
     let account = &event.account;
     let name = to_unicode(&event.domain);
     let server = server(event);
+    let step = next_step(event, audience);
     let first = match event.kind() {
         EventKind::ServerDown if event.until_ms == 0 => {
             format!(
                 "The mail server of {name} has been down since {from}. {queued} Queued mail is delivered when the \
-                 server is back. If you restore the server from a backup, first pause delivery in the portal."
+                 server is back. {step}"
             )
         }
         EventKind::ServerDown => format!(
@@ -186,7 +191,7 @@ pub(super) fn paragraphs(event: &Event) -> Vec<String> {
             "The mail server of {name} failed at {from}, and has been up since {to}. {} not delivered yet.",
             count_is(event.queued, "message")
         ),
-        EventKind::BacklogDelivered => return outage_report(event),
+        EventKind::BacklogDelivered => return outage_report(event, step),
         EventKind::QuotaHigh => {
             format!("{queued} When the quota is full, new mail is rejected.")
         }
@@ -204,8 +209,7 @@ pub(super) fn paragraphs(event: &Event) -> Vec<String> {
                 .map(|(number, how)| format!("{} {how}", count(number, "message")))
                 .collect();
             format!(
-                "Since {from}: {}. The portal lists this mail, says whether its senders were notified, and can deliver \
-                 it again for some days.",
+                "Since {from}: {}. {step}",
                 causes.join(", ")
             )
         }
@@ -246,15 +250,13 @@ pub(super) fn paragraphs(event: &Event) -> Vec<String> {
         ),
         EventKind::Protected => "Mail is kept safe again while the mail server is down.".to_owned(),
         EventKind::DeliveryPaused | EventKind::PauseReminder => format!(
-            "Delivery has been paused since {from}. {queued} Delivery begins again at {to}. In the portal, you can end the \
-             pause now, or extend it."
+            "Delivery has been paused since {from}. {queued} Delivery begins again at {to}. {step}"
         ),
         EventKind::DeliveryResumed => {
             format!("The pause from {from} has ended at {to}. Queued mail is delivered now.")
         }
         EventKind::ServerChangeRequested => format!(
-            "The account {account} has asked to send all mail to {server} from {to} on. If you did not expect this, \
-             cancel it in the portal or tell your provider before that time, and have the account's password reset."
+            "The account {account} has asked to send all mail to {server} from {to} on. {step}"
         ),
         EventKind::ServerChangeCancelled => {
             format!(
@@ -262,8 +264,7 @@ pub(super) fn paragraphs(event: &Event) -> Vec<String> {
             )
         }
         EventKind::ServerChanged => format!(
-            "All mail goes to {server}, as the account {account} has asked at {from}. If that is wrong, pause delivery in \
-             the portal at once, and tell your provider."
+            "All mail goes to {server}, as the account {account} has asked at {from}. {step}"
         ),
         EventKind::ServerMoved => {
             "The domain's MX records have changed. The backup servers cannot tell which server has the mailboxes now. \
@@ -341,12 +342,66 @@ pub(super) fn paragraphs(event: &Event) -> Vec<String> {
         _ => without_error_numbers(&plain(&event.reason)),
     };
     let reason = has_reason.then(|| format!("Reason: {reason}"));
-    let fix = Some(event.fix.clone()).filter(|fix| !fix.is_empty());
+    let fix = (!event.fix.is_empty()).then(|| fix(event, audience));
     [Some(first), reason, fix].into_iter().flatten().collect()
 }
 
+/// What the reader can do: a customer in the portal, and an operator with a command. Empty for most kinds.
+fn next_step(event: &Event, audience: Audience) -> String {
+    let name = &event.domain;
+    let (customer, operator) = match event.kind() {
+        EventKind::ServerDown => (
+            "If you restore the server from a backup, first pause delivery in the portal.",
+            format!(
+                "If you restore the server from a backup, first run: holdfast domain pause {name} --for 1d"
+            ),
+        ),
+        EventKind::BacklogDelivered => (
+            "Spam and mistyped addresses need no action. If the server should accept some of this mail, fix the server, \
+             and then retry the mail in the portal.",
+            format!("To see the refused mail, run: holdfast mail list --domain {name} --refused"),
+        ),
+        EventKind::MailUndelivered => (
+            "The portal lists this mail, says whether its senders were notified, and can deliver it again for some days.",
+            format!("To see this mail, run: holdfast mail list --domain {name} --finished"),
+        ),
+        EventKind::DeliveryPaused | EventKind::PauseReminder => (
+            "In the portal, you can end the pause now, or extend it.",
+            format!("To end the pause now, run: holdfast domain pause {name} --end"),
+        ),
+        EventKind::ServerChangeRequested => (
+            "If you did not expect this, cancel it in the portal or tell your provider before that time, and have the \
+             account's password reset.",
+            format!("If that is wrong, run: holdfast domain cancel-server-change {name}"),
+        ),
+        EventKind::ServerChanged => (
+            "If that is wrong, pause delivery in the portal at once, and tell your provider.",
+            format!("If that is wrong, run: holdfast domain pause {name} --for 1d"),
+        ),
+        _ => return String::new(),
+    };
+    match audience {
+        Audience::Customer => customer.to_owned(),
+        Audience::Operator => operator,
+    }
+}
+
+/// The advice in an event is for a customer, unless only an operator can act.
+fn fix(event: &Event, audience: Audience) -> String {
+    let name = &event.domain;
+    match (audience, event.kind()) {
+        (Audience::Customer, _) | (_, EventKind::ServerMoved | EventKind::ListOutdated) => {
+            event.fix.clone()
+        }
+        (_, EventKind::QuotaHigh | EventKind::QuotaFull) => {
+            format!("To raise the quota, run: holdfast domain set {name} --quota SIZE")
+        }
+        _ => format!("For advice, run: holdfast domain show {name}"),
+    }
+}
+
 /// The facts about an outage's mail. Whether a refusal is right is for the reader to say.
-fn outage_report(event: &Event) -> Vec<String> {
+fn outage_report(event: &Event, next_step: String) -> Vec<String> {
     let rest = [
         (
             event.refused,
@@ -354,9 +409,9 @@ fn outage_report(event: &Event) -> Vec<String> {
         ),
         (
             event.queued.saturating_sub(event.refused),
-            "deferred by the server, on hold or deleted",
+            "deferred by the server, or on hold",
         ),
-        (event.undelivered, "expired, bounced or discarded"),
+        (event.undelivered, "expired, bounced or deleted"),
     ];
     let rest = rest.into_iter().filter(|(number, _)| *number > 0);
     let rest: String = rest
@@ -383,11 +438,7 @@ fn outage_report(event: &Event) -> Vec<String> {
         paragraphs.push(format!("The most frequent reply: {}", plain(&event.reply)));
     }
     if event.refused > 0 {
-        paragraphs.push(
-            "Spam and mistyped addresses need no action. If the server should accept some of this mail, fix the server, \
-             and then retry the mail in the portal."
-                .to_owned(),
-        );
+        paragraphs.push(next_step);
     }
     paragraphs
 }

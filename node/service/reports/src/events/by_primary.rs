@@ -81,7 +81,7 @@ pub(super) fn join(events: Vec<Event>, before: &ClusterState, state: &ClusterSta
         let domain = state.domains.get(&event.domain);
         // A problem that ends with a change of the primary says nothing about the new one.
         let was = before.domains.get(&event.domain);
-        let stayed = domain.filter(|is| was.is_some_and(|was| was.primary == is.primary));
+        let stayed = domain.filter(|is| was.is_some_and(|was| was.server == is.server));
         let shared = stayed.and_then(|domain| shared_cause(&event, domain));
         let cause = shared.as_ref().map(|it| (it.primary, it.headline));
         let place = shared.map(|shared| *places.entry(shared).or_insert(all.len()));
@@ -119,7 +119,7 @@ fn shared_cause<'a>(event: &Event, domain: &'a Domain) -> Option<SharedCause<'a>
         None
     };
     Some(SharedCause {
-        primary: domain.primary.as_ref()?,
+        primary: domain.server.as_ref()?,
         headline,
         detail,
     })
@@ -176,14 +176,16 @@ mod tests {
     use super::super::differences;
     use super::*;
 
-    /// A domain with two messages. An empty `host` stands for `mx`.
+    /// A domain with two messages. An empty `host` stands for `mx` with an unchecked zone.
     fn at(host: &str) -> Domain {
         let primary = Primary {
             host: host.to_owned(),
             port: 25,
         };
+        let primary = (!host.is_empty()).then_some(primary);
         Domain {
-            primary: (!host.is_empty()).then_some(primary),
+            server: primary.clone(),
+            primary,
             messages: 2,
             ..Domain::default()
         }
@@ -217,7 +219,10 @@ mod tests {
             down("mail.example", "wrong key"),
             down("other.example", "timeout"),
             down("mail.example", "refused"),
-            down("mail.example", "refused"),
+            Domain {
+                primary: None,
+                ..down("mail.example", "refused")
+            },
             at("mail.example"),
             down("", "no MX answers"),
         ]);
@@ -238,6 +243,7 @@ mod tests {
         let events = differences(&healthy, &outage);
         assert_eq!(events.len(), 5);
         assert_eq!(events[0].primary, "mail.example:25");
+        assert_eq!(events[3].primary, "mx");
     }
 
     #[test]

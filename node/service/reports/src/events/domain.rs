@@ -18,6 +18,8 @@ const QUEUED_LONG: Duration = Duration::from_secs(3 * 86_400);
 pub(super) struct Domain {
     /// `None`: the domain's MX records name it.
     pub(super) primary: Option<Primary>,
+    /// The server under which its events are joined. `None`: it is not known, or a former one has failed.
+    pub(super) server: Option<Primary>,
     /// Since when its oldest mail has waited.
     pub(super) queued: Option<Timestamp>,
     pub(super) is_queued_long: bool,
@@ -72,7 +74,9 @@ impl Domain {
         let finished = query::finished_counts(view, name)?;
         let oldest = state.oldest.and(state.oldest_at_risk);
         let waited = |time| oldest.filter(|since| at.since(*since) >= time);
+        let since = state.down().map_or(Timestamp(u64::MAX), |(since, _)| since);
         Ok(Self {
+            server: query::domain_server(view, record)?.and_then(|it| it.unchanged_since(since)),
             primary: (!query::route(view, name)?.by_mx).then(|| record.primary.clone()),
             queued: waited(QUEUED_AFTER),
             is_queued_long: waited(QUEUED_LONG).is_some(),
@@ -93,6 +97,7 @@ impl Domain {
     pub(super) fn healthy_baseline(&self) -> Self {
         Self {
             primary: self.primary.clone(),
+            server: self.server.clone(),
             bounced: if self.has_bounced_long_ago {
                 self.bounced
             } else {
@@ -235,6 +240,24 @@ mod tests {
             it,
             Kind::Full { .. }
         )));
+    }
+
+    #[test]
+    fn the_server_of_the_primary_mx_is_the_first_mx_unless_that_is_newer_than_the_outage() {
+        let mut state = TestState::at_level(level::NEWEST);
+        let host = |state: &TestState| {
+            let domains = Domain::all(&state.kv, &Service::default(), state.now).unwrap();
+            domains["example.org"].server.clone().map(|it| it.host)
+        };
+        state.add("example.org");
+        state.follow_mx("example.org", &["old.example"]);
+        state.observe("example.org", false);
+        assert_eq!(host(&state).as_deref(), Some("old.example"));
+        state.pass(Duration::from_secs(600));
+        state.follow_mx("example.org", &["new.example"]);
+        assert_eq!(host(&state), None);
+        state.observe("example.org", true);
+        assert_eq!(host(&state).as_deref(), Some("new.example"));
     }
 
     #[test]

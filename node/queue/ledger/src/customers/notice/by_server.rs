@@ -30,18 +30,18 @@ pub enum ServerTopic {
 }
 
 impl ServerNews {
-    /// `None`: the event is about its domain alone, the domain names no server, or its former server has failed.
+    /// `None`: the event is about its domain alone, its server is not known, or its former server has failed.
     pub fn of_event(kv: &dyn KvRead, event: &Event) -> Result<Option<Self>, KvError> {
         let (Some(topic), Ok(domain)) = (topic(event), Domain::from_stored(&event.domain)) else {
             return Ok(None);
         };
-        if query::route(kv, &domain)?.by_mx {
+        let Some(record) = query::domain(kv, &domain)? else {
             return Ok(None);
-        }
-        if topic.is_failure() && has_new_primary(kv, &domain, Timestamp(event.since_ms))? {
-            return Ok(None);
-        }
-        let primary = query::domain(kv, &domain)?.map(|record| record.primary);
+        };
+        let primary = match query::domain_server(kv, &record)? {
+            Some(server) if topic.is_failure() => server.unchanged_since(Timestamp(event.since_ms)),
+            server => server.map(|server| server.primary),
+        };
         Ok(primary.map(|primary| Self { primary, topic }))
     }
 }
@@ -54,15 +54,6 @@ impl ServerTopic {
             Self::MailExpiring | Self::Paused | Self::StillPaused | Self::Resumed
         )
     }
-}
-
-/// Whether the domain has got its present primary after `since`.
-pub fn has_new_primary(
-    kv: &dyn KvRead,
-    domain: &Domain,
-    since: Timestamp,
-) -> Result<bool, KvError> {
-    Ok(query::policy(kv, domain)?.primary_changed_at > Some(since))
 }
 
 fn topic(event: &Event) -> Option<ServerTopic> {

@@ -41,6 +41,9 @@ pub(crate) fn record(tx: &mut Tx<'_>, checks: &[ZoneCheck]) -> Result<Reply, KvE
                     let since_ms = tx.now.0;
                     announce::nth_event(tx, &check.domain, number, Event { since_ms, ..event })?;
                 }
+                // Before `level::ZONE_FACTS`, no zone has a first MX, so this time stays 0.
+                let has_new_first_mx = (old.zone.as_ref())
+                    .is_some_and(|old| old.first_mx.first() != zone.first_mx.first());
                 let is_same = old.zone.is_some_and(|old| old.fault == zone.fault);
                 proto::ZoneRow {
                     read_at_ms: tx.now.0,
@@ -49,6 +52,11 @@ pub(crate) fn record(tx: &mut Tx<'_>, checks: &[ZoneCheck]) -> Result<Reply, KvE
                     checked_at_ms: tx.now.0,
                     error: String::new(),
                     was_protected: old.was_protected || !zone.nodes.is_empty(),
+                    first_mx_changed_ms: if has_new_first_mx {
+                        tx.now.0
+                    } else {
+                        old.first_mx_changed_ms
+                    },
                     zone: Some(zone),
                 }
             }
