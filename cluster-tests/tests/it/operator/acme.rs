@@ -20,6 +20,27 @@ fn authority(zone: &Zone, http_port: u16, life: Duration) -> Pebble {
     Pebble::start(address, zone.address(), http_port, life)
 }
 
+/// A cluster whose only node answers challenges at this port. `portal` is the name in its `portal.url`.
+fn one_node(http_port: u16, portal: Option<&str>) -> Sandbox {
+    let primary = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let mut sandbox = Sandbox::start(1, "example.test", primary);
+    let file = sandbox.node("n1").config.clone();
+    let mut text = fs::read_to_string(&file).expect("its file");
+    if let Some(name) = portal {
+        let url = text.lines().find(|it| it.starts_with("url = "));
+        text = text.replace(
+            url.expect("portal.url"),
+            &format!("url = \"https://{name}\""),
+        );
+    }
+    let text = format!("{text}\n[acme]\nlisten = \"127.0.1.1:{http_port}\"\n");
+    fs::write(&file, text).expect("written");
+    sandbox.kill("n1");
+    sandbox.restart("n1");
+    sandbox.wait_until_healthy();
+    sandbox
+}
+
 /// The output of an openssl command.
 fn openssl(arguments: &[&str], input: &str) -> String {
     use std::io::Write as _;
@@ -236,21 +257,8 @@ fn the_name_of_the_portal_is_in_the_certificate_and_never_costs_the_nodes_theirs
         const WITHOUT: &str = "n1.holdfast.test. A 127.0.1.1\n";
         let zone = Zone::new(Duration::ZERO);
         zone.says(WITHOUT);
-        let primary = SocketAddr::from(([127, 0, 0, 1], free_port()));
-        let mut sandbox = Sandbox::start(1, "example.test", primary);
         let http_port = free_port();
-        let file = sandbox.node("n1").config.clone();
-        let text = fs::read_to_string(&file).expect("its file");
-        let url = text.lines().find(|it| it.starts_with("url = "));
-        let text = text.replace(
-            url.expect("portal.url"),
-            &format!("url = \"https://{PORTAL}\""),
-        );
-        let text = format!("{text}\n[acme]\nlisten = \"127.0.1.1:{http_port}\"\n");
-        fs::write(&file, text).expect("written");
-        sandbox.kill("n1");
-        sandbox.restart("n1");
-        sandbox.wait_until_healthy();
+        let sandbox = one_node(http_port, Some(PORTAL));
         let pebble = authority(&zone, http_port, Duration::from_secs(8 * 86_400));
         let order = |host: &str| {
             let directory = pebble.directory(host);
@@ -302,16 +310,8 @@ fn the_name_of_an_old_backup_is_in_the_certificate_once_it_leads_to_a_node() {
         const WITHOUT: &str = "n1.holdfast.test. A 127.0.1.1\n";
         let zone = Zone::new(Duration::ZERO);
         zone.says(WITHOUT);
-        let primary = SocketAddr::from(([127, 0, 0, 1], free_port()));
-        let mut sandbox = Sandbox::start(1, "example.test", primary);
         let http_port = free_port();
-        let file = sandbox.node("n1").config.clone();
-        let text = fs::read_to_string(&file).expect("its file");
-        let text = format!("{text}\n[acme]\nlisten = \"127.0.1.1:{http_port}\"\n");
-        fs::write(&file, text).expect("written");
-        sandbox.kill("n1");
-        sandbox.restart("n1");
-        sandbox.wait_until_healthy();
+        let sandbox = one_node(http_port, None);
         let pebble = authority(&zone, http_port, LIFE);
         let directory = pebble.directory("localhost");
         let order = |names: &[&str]| {
