@@ -88,9 +88,9 @@ async fn send(
                 }
             }
         }
-        let (messages, all) = walk.progress(&cluster.view())?;
-        if extras.progress && messages >= reported + PROGRESS_EVERY {
-            reported = messages;
+        if extras.progress && walk.searched() >= reported + PROGRESS_EVERY {
+            reported = walk.searched();
+            let (messages, all) = walk.progress(&cluster.view())?;
             let progress = wire::Mail {
                 progress: Some(wire::MailSearched { messages, all }),
                 ..wire::Mail::default()

@@ -155,12 +155,13 @@ impl ActionRun<'_> {
     /// Plans each batch while the one before it is committed.
     async fn all(
         &mut self,
-        mut batches: Batches,
+        batches: Batches,
         on_progress: OnProgress<'_>,
     ) -> Result<ActionResult, Error> {
         let cluster = self.cluster;
         // The total is read once, because the action may remove mail.
-        let (_, total) = batches.plan.progress(&cluster.view())?;
+        let counting = cluster.read_long(move |view| Ok((batches.plan.progress(view)?, batches)));
+        let ((_, total), mut batches) = counting.await?;
         let mut next = Some(Vec::new());
         while let Some(batch) = next {
             // Each batch has its own view. Mail of earlier batches does not come again.

@@ -3,6 +3,8 @@
 //! The domains come in the order of their names, external ones too. Open mail is first, then come the notifications
 //! or the finished mail. Only a cursor is kept between two pages, so that each page can have its own view.
 
+use std::sync::OnceLock;
+
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, QueuedDsn};
 use holdfast_ledger::{KvError, KvRead, Metered, Seq};
@@ -21,6 +23,8 @@ pub struct Walk {
     candidates: Option<Candidates>,
     /// The messages that were compared with the search so far.
     searched: u64,
+    /// The result of [`Self::open_messages`].
+    open: OnceLock<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -55,24 +59,29 @@ impl Walk {
             cursor,
             candidates: None,
             searched: 0,
+            open: OnceLock::new(),
         }
     }
 
-    /// The messages that were searched so far, and about how many there are.
+    /// A measure of the work so far, which needs no reading.
+    pub fn searched(&self) -> u64 {
+        self.searched
+    }
+
+    /// The messages that were searched so far, and about how many there are. A message counts in each of its domains.
+    /// The first call reads one row for each domain with mail.
     pub fn progress(&self, view: &dyn KvRead) -> Result<(u64, u64), KvError> {
-        let (open, finished) = match &self.only {
-            Some(only) => {
-                let owner = list_owner(view, only)?;
-                (
-                    query::counts(view, only)?,
-                    query::finished_counts(view, &owner)?,
-                )
-            }
-            None => (query::total(view)?, query::finished_total(view)?),
+        let finished = match &self.only {
+            Some(only) => query::finished_counts(view, &list_owner(view, only)?)?,
+            None => query::finished_total(view)?,
         };
-        let mut all = 0;
+        let (mut searched, mut all) = (self.searched, 0);
         if self.search.filter.has_open_states() {
-            all += open.messages;
+            all += self.open_messages(view)?;
+        }
+        if matches!(self.cursor, Cursor::Scanning(_)) {
+            // A scan reads each envelope of the cluster once, whatever its domains.
+            searched = searched.saturating_mul(all) / query::total(view)?.messages.max(1);
         }
         if self.search.filter.has_finished_states() {
             all += State::FINISHED
@@ -80,7 +89,17 @@ impl Walk {
                 .map(|it| it.messages(&finished))
                 .sum::<u64>();
         }
-        Ok((self.searched, all.max(self.searched)))
+        Ok((searched, all.max(searched)))
+    }
+
+    /// The open messages in the walk's domains, as the first call has counted them.
+    fn open_messages(&self, view: &dyn KvRead) -> Result<u64, KvError> {
+        let open = match (self.open.get(), &self.only) {
+            (Some(open), _) => *open,
+            (None, Some(only)) => query::counts(view, only)?.messages,
+            (None, None) => query::messages_in_all_domains(view)?,
+        };
+        Ok(*self.open.get_or_init(|| open))
     }
 
     /// Skips the remaining open mail of the domain that the last page was from.
@@ -209,7 +228,10 @@ impl Walk {
         self.cursor = self.first_domain();
         match progress {
             Progress::Running(scan) => self.cursor = Cursor::Scanning(scan),
-            Progress::Done(candidates) => self.candidates = Some(candidates),
+            Progress::Done(candidates) => {
+                self.searched = self.open_messages(view)?;
+                self.candidates = Some(candidates);
+            }
             Progress::GivenUp => {}
         }
         Ok(())
@@ -383,6 +405,37 @@ mod tests {
             );
             // Its envelope, and a little for each part.
             assert!((view.rows.get() as u64) < MESSAGES + MESSAGES / 10);
+        }
+    }
+
+    #[test]
+    fn the_progress_reaches_its_total_only_at_the_end_if_messages_have_several_domains() {
+        const MESSAGES: u64 = 2 * LOOKED_AT_MAX as u64 + 1;
+        let mut state = TestState::at_level(holdfast_ledger::level::NEWEST);
+        state.add("a.example");
+        state.add("b.example");
+        for number in 1..=MESSAGES {
+            let mut envelope = envelope(MessageId::new(state.now, number.into()), "joe@a.example");
+            let other = Address::parse("joe@b.example", false).unwrap();
+            envelope.recipients.push(Recipient::new(other));
+            state.accept_envelope(envelope);
+        }
+        // Only the second search scans the envelopes.
+        for from in ["", "nobody"] {
+            let filter = MailFilter {
+                from: from.into(),
+                ..MailFilter::default()
+            };
+            let mut walk = Walk::new(Search::new(Rights::operator(), filter), None);
+            let mut steps = vec![walk.progress(&state.kv).unwrap()];
+            while walk.next(&state.kv, 256).unwrap().is_some() {
+                steps.push(walk.progress(&state.kv).unwrap());
+            }
+            assert!(steps.iter().all(|it| it.1 == 2 * MESSAGES), "{steps:?}");
+            assert!(steps.is_sorted(), "{steps:?}");
+            let is_late = |it: &(u64, u64)| (MESSAGES + 1..2 * MESSAGES).contains(&it.0);
+            assert!(steps.iter().any(is_late), "{steps:?}");
+            assert_eq!(steps.last(), Some(&(2 * MESSAGES, 2 * MESSAGES)));
         }
     }
 
