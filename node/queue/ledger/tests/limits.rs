@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use holdfast_ledger::customers::account::AccountChange;
 use holdfast_ledger::{
-    Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, MemoryKv, Month,
+    Batch, COMMANDS_PER_BATCH_MAX, Command, Disposal, Effect, Kv, KvError, KvRead, MemoryKv, Month,
     NETWORKS_MAX, PLANS_MAX, PickupAcl, PlanChange, Primary, RECIPIENTS_MAX,
     RECIPIENTS_PER_COMMAND_MAX, Refusal, Reply, Row, SWEEP_TOMBSTONES_MAX, SWEEP_USAGE_MAX,
     TOKENS_MAX, TOMBSTONE_KEPT, USAGE_MONTHS, apply_batch, level, query,
@@ -375,6 +375,55 @@ fn the_audit_is_bounded_and_shares_go_with_their_rows() {
     assert!(audit.iter().all(|entry| entry.by == "operator"));
     let shares = kv.rows().filter(|(key, _)| key[0] == 0x39).count();
     assert_eq!(shares, 0);
+}
+
+#[test]
+fn actions_on_mail_and_exports_push_out_neither_changes_nor_each_other() {
+    let domain = || Domain::parse("example.org").unwrap();
+    let export = Command::NoteAboutDomain { domain: domain() };
+    let deliver = Command::Flush {
+        domain: domain(),
+        via: "operator".to_owned(),
+    };
+    let hold = Command::Dispose {
+        domain: domain(),
+        how: Disposal::Hold,
+        messages: Vec::new(),
+        queued: false,
+        by: "operator".to_owned(),
+        states: Vec::new(),
+    };
+    let add = Command::SetDomain {
+        domain: domain(),
+        primary: Primary {
+            host: "mx.example.org".to_owned(),
+            port: 25,
+        },
+        must_be_new: true,
+        must_exist: false,
+    };
+    let says = |what: &str, command: &Command| by("operator", what.to_owned(), command.clone());
+    let said =
+        |kv: &MemoryKv| Vec::from_iter(query::audit(kv).unwrap().into_iter().map(|it| it.what));
+    for (other, many) in [(&export, [&hold, &deliver]), (&hold, [&export, &export])] {
+        let mut kv = MemoryKv::new();
+        enter(&mut kv, 1, START, vec![bootstrap::at_level(level::NEWEST)]);
+        let first = vec![says("added", &add), says("other", other)];
+        enter(&mut kv, 2, START, first);
+        let many = (0..10_001).map(|n| says("many", many[n % 2]));
+        let last = says("last", &Command::Note);
+        enter(&mut kv, 3, START, many.chain([last]).collect());
+        let expected = [&["added", "other"][..], &vec!["many"; 10_000], &["last"]].concat();
+        assert_eq!(said(&kv), expected);
+
+        let erase = Command::EraseDomain { domain: domain() };
+        enter(&mut kv, 4, START, vec![erase]);
+        let step = || vec![Command::ContinueErasure { domain: domain() }];
+        let is_done =
+            |index| enter(&mut kv, index, START, step()) == [Reply::Swept { more: false }];
+        assert!((5..100).any(is_done));
+        assert_eq!(said(&kv)[..10_002], vec!["(erased)"; 10_002]);
+    }
 }
 
 /// Counts the deleted rows that a store such as RocksDB steps over before the first row of a scan.

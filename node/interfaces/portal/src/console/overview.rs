@@ -97,8 +97,8 @@ pub(super) async fn show(
     let (status, findings) = tokio::join!(status, console.finder.recent());
     let (mut status, health) = status?;
     status.domains.retain(|it| it.domain != DRILL_DOMAIN);
+    let open = console.cluster.read_long(traffic::queue).await?;
     let view = console.cluster.view();
-    let open = traffic::queue(&view)?;
     let readiness = readiness::stored(&view)?;
     let period = PERIODS.into_iter().find(|it| it.word == asked.period);
     let period = period.unwrap_or(PERIODS[0]);
@@ -226,7 +226,7 @@ fn queue(view: &dyn KvRead, of: &DomainStatus) -> Result<Queue, KvError> {
         // Only customers' domains have a page, not the domains that customers send mail to.
         link: record.map(|it| domain_page::link(it.name.as_str())),
         domain: to_unicode(&of.domain).into_owned(),
-        messages: of.messages,
+        messages: query::not_deleted(view, &name)?,
         oldest: now().since(Timestamp(of.oldest_ms)),
         why,
         details: plain(if of.state.is_empty() {

@@ -55,10 +55,13 @@ pub(super) const PERIODS: [Period; 3] = [
 #[derive(Default)]
 pub(super) struct Traffic(Mutex<BTreeMap<u64, u64>>);
 
-/// All open mail, without the canaries of drills.
+/// All open mail, without deleted mail and the canaries of drills.
 pub(super) fn queue(view: &dyn KvRead) -> Result<Counts, KvError> {
     let drills = Domain::parse(DRILL_DOMAIN).map_err(|error| KvError(error.to_string()))?;
-    let (all, canaries) = (query::total(view)?, query::counts(view, &drills)?);
+    let (all, canaries) = (
+        query::total_not_deleted(view)?,
+        query::counts(view, &drills)?,
+    );
     Ok(Counts {
         messages: all.messages.saturating_sub(canaries.messages),
         bytes: all.bytes.saturating_sub(canaries.bytes),
@@ -72,7 +75,7 @@ impl Traffic {
         loop {
             // A node that is behind or has no quorum may see the queue of an earlier time.
             if cluster.is_current() && cluster.has_quorum() {
-                match queue(&cluster.view()) {
+                match cluster.read_long(queue).await {
                     Ok(queue) => self.record(now(), queue.messages),
                     Err(error) => tracing::warn!("cannot count the queue for the console: {error}"),
                 }

@@ -243,11 +243,7 @@ pub(crate) fn report(seq: Seq) -> Vec<u8> {
     [REPORTS, &seq.0.to_be_bytes()].concat()
 }
 
-pub(crate) fn audit(seq: Seq) -> Vec<u8> {
-    audited(AUDIT, seq)
-}
-
-/// The key of an audit entry, in one of the two tables.
+/// The key of an audit entry, in one of the audit's tables.
 pub(crate) fn audited(table: &[u8], seq: Seq) -> Vec<u8> {
     [table, &seq.0.to_be_bytes()].concat()
 }

@@ -54,6 +54,10 @@
 //! | 6b   | bounce answers   |                      | `BounceAnswersRow`  | Sweep, five days after the last one |
 //! | 36   | audit            | seq                  | `AuditRow`          | enough newer ones exist |
 //! | 38   | audited sign-ins | seq                  | `AuditRow`          | enough newer ones exist |
+//! | 91   | audited actions  | seq                  | `AuditRow`          | enough newer ones exist |
+//! | 92   | action count     |                      | `AuditCountRow`     | for ever |
+//! | 93   | audited exports  | seq                  | `AuditRow`          | enough newer ones exist |
+//! | 94   | export count     |                      | `AuditCountRow`     | for ever |
 //! | 39   | audit of         | table account 00 seq | `AuditOfRow`        | its row in that table goes |
 //! | 37   | on hold          | domain 00 seq        | `QueueRow`          | it is released, deleted or ended |
 //! | 3d   | deleted          | domain 00 seq        | `QueueRow`          | it is undeleted or ended |
@@ -257,6 +261,13 @@ pub(crate) const LEVEL: &[u8] = &[0x50];
 pub(crate) const REWRITING: &[u8] = &[0x68];
 pub(crate) const DRAINED: &[u8] = &[0x51];
 pub(crate) const SENDER_LIST: &[u8] = &[0x90];
+pub(crate) const MAIL_ACTIONS: &[u8] = &[0x91];
+pub(crate) const MAIL_ACTION_COUNT: &[u8] = &[0x92];
+pub(crate) const EXPORTS: &[u8] = &[0x93];
+pub(crate) const EXPORT_COUNT: &[u8] = &[0x94];
+
+/// The tables with the entries of the audit.
+pub(crate) const AUDIT_PARTS: [&[u8]; 4] = [AUDIT, SIGN_INS, MAIL_ACTIONS, EXPORTS];
 
 /// The tables with a domain's settings, and with what is known about its primary. The number of listed names is
 /// counted again after a merge.

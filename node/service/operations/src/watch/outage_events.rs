@@ -144,3 +144,56 @@ fn add_refusals(
         .collect();
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use holdfast_fixtures::ledger::{TestState, domain, envelope};
+    use holdfast_ledger::{Command, Disposal};
+    use holdfast_mail::{Address, MessageId, Recipient};
+
+    use super::*;
+
+    #[test]
+    fn deleted_mail_is_not_queued_in_notices_or_in_the_total_until_it_is_restored() {
+        let mut state = TestState::at_level(level::NEWEST);
+        let names = ["a.example", "b.example"];
+        names.into_iter().for_each(|name| state.add(name));
+        let name = domain(names[0]);
+        state.observe(names[0], false);
+        let flood = Vec::from_iter((100..119).map(|number| MessageId::new(state.now, number)));
+        for id in &flood {
+            let mut envelope = envelope(*id, "joe@a.example");
+            let other = Address::parse("joe@b.example", false).unwrap();
+            envelope.recipients.push(Recipient::new(other));
+            state.accept_envelope(envelope);
+        }
+        (0..2).for_each(|_| state.accept(names[0]));
+        state.pass(Duration::from_secs(3600));
+        // The queued and the undelivered messages of the last event, and the total.
+        let after = |state: &mut TestState, how| {
+            for name in names {
+                state.enter(Command::Dispose {
+                    domain: domain(name),
+                    how,
+                    messages: flood.clone(),
+                    queued: false,
+                    by: "operator".to_owned(),
+                    states: Vec::new(),
+                });
+            }
+            let outage = query::outages(&state.kv, &name).unwrap().pop().unwrap();
+            let event = due(&state.kv, &name, &outage, state.now)
+                .unwrap()
+                .pop()
+                .unwrap();
+            let total = query::total_not_deleted(&state.kv).unwrap();
+            (event.queued, event.undelivered, total.messages)
+        };
+        assert_eq!(after(&mut state, Disposal::Delete), (2, 19, 2));
+        assert_eq!(after(&mut state, Disposal::Undelete), (21, 0, 21));
+        state.observe(names[0], true);
+        state.pass(Duration::from_secs(1800));
+        assert_eq!(after(&mut state, Disposal::Delete), (2, 19, 2));
+        assert_eq!(after(&mut state, Disposal::Undelete), (21, 0, 21));
+    }
+}

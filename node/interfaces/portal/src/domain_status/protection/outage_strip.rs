@@ -67,11 +67,11 @@ impl OutageStrip {
         now: Timestamp,
     ) -> Result<Self, KvError> {
         let outages = query::outages(view, &record.name)?;
-        let open = query::counts(view, &record.name)?.messages;
+        let open = query::not_deleted(view, &record.name)?;
         Ok(Self::new(&outages, record.created_at, open, now))
     }
 
-    /// `all` has the oldest outage first. `open` is the number of the domain's messages now.
+    /// `all` has the oldest outage first. `open` is the number of the domain's messages now, without deleted ones.
     fn new(all: &[Outage], created_at: Timestamp, open: u64, now: Timestamp) -> Self {
         let first_day = (now.0 / DAY_MS).saturating_sub(DAYS - 1);
         let start = Timestamp(first_day * DAY_MS);

@@ -1,7 +1,8 @@
 //! Audited: applies a command of an operator or a customer, and adds an entry to the audit.
 //!
-//! Sign-ins have their own part, and each customer has a limited share of each part, with all its colleagues. So if a
-//! customer's program signs in every minute or makes many changes, it does not push out the entries of others.
+//! Sign-ins, actions on mail and exports each have their own part, because one command can add thousands of entries.
+//! Each customer has a limited share of each part, with all its colleagues. So if a customer's program signs in every
+//! minute or makes many changes, it does not push out the entries of others.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
@@ -9,7 +10,8 @@ use holdfast_proto::ledger as proto;
 use crate::customers::account::AccountChange;
 use crate::customers::allowance;
 use crate::{
-    Act, Command, FETCHER, Kv, KvError, KvRead, Refusal, Reply, Seq, Tx, query, refuse, row, tables,
+    Act, Command, FETCHER, Kv, KvError, KvRead, Refusal, Reply, Seq, Tx, level, query, refuse, row,
+    tables,
 };
 
 /// Entries in each part. This is enough for years of manual changes, in a few MiB.
@@ -52,7 +54,8 @@ pub(crate) fn audited(
     if matches!(reply, Reply::Refused(_)) {
         return Ok(reply);
     }
-    let key = tables::audit(tx.seq);
+    let part = part_of(tx.kv, command)?;
+    let key = tables::audited(part.table, tx.seq);
     // Dispose has already added an entry for each message.
     if let Some(noted) = row::get::<proto::AuditRow>(tx.kv, &key)? {
         let from = person.from.to_owned();
@@ -67,18 +70,18 @@ pub(crate) fn audited(
         share: customer.unwrap_or_default(),
         ..proto::AuditRow::default()
     };
-    note(tx, part_of(command), &Act::from_command(command), entry)?;
+    note(tx, part, &Act::from_command(command), entry)?;
     Ok(reply)
 }
 
-/// One of the audit's two tables, with the row that counts its entries.
+/// One of the audit's tables, with the row that counts its entries.
 #[derive(Clone, Copy)]
 pub(crate) struct Part {
     table: &'static [u8],
     count: &'static [u8],
 }
 
-pub(crate) const DECISIONS: Part = Part {
+const DECISIONS: Part = Part {
     table: tables::AUDIT,
     count: tables::AUDIT_COUNT,
 };
@@ -88,8 +91,29 @@ const SIGN_INS: Part = Part {
     count: tables::SIGN_IN_COUNT,
 };
 
-fn part_of(command: &Command) -> Part {
-    match command {
+const MAIL_ACTIONS: Part = Part {
+    table: tables::MAIL_ACTIONS,
+    count: tables::MAIL_ACTION_COUNT,
+};
+
+const EXPORTS: Part = Part {
+    table: tables::EXPORTS,
+    count: tables::EXPORT_COUNT,
+};
+
+pub(crate) fn part_of_mail_actions(kv: &dyn KvRead) -> Result<Part, KvError> {
+    Ok(if query::level(kv)? >= level::AUDIT_OF_MAIL {
+        MAIL_ACTIONS
+    } else {
+        DECISIONS
+    })
+}
+
+fn part_of(kv: &dyn KvRead, command: &Command) -> Result<Part, KvError> {
+    Ok(match command {
+        Command::Dispose { .. } | Command::Flush { .. } => part_of_mail_actions(kv)?,
+        // Only exports use this command, and it has the same level as their part.
+        Command::NoteAboutDomain { .. } => EXPORTS,
         Command::OfAccount {
             change: AccountChange::SignIn { .. } | AccountChange::Code { .. },
             ..
@@ -98,7 +122,7 @@ fn part_of(command: &Command) -> Part {
         | Command::UseAccountSignIn { .. }
         | Command::UseSignInLink { .. } => SIGN_INS,
         _ => DECISIONS,
-    }
+    })
 }
 
 /// Adds an entry about an automatic action.
@@ -199,7 +223,7 @@ fn evict(kv: &mut dyn Kv, part: Part, seq: Seq) -> Result<(), KvError> {
 }
 
 pub(crate) fn rename_domain(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
-    for table in [tables::AUDIT, tables::SIGN_INS] {
+    for table in tables::AUDIT_PARTS {
         for (key, value) in kv.scan(table, &[], usize::MAX)? {
             let row: proto::AuditRow = row::decode(&key, &value)?;
             if row.domain == from.as_str() {

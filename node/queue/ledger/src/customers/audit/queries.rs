@@ -33,7 +33,7 @@ pub fn audit_after(
     limit: usize,
 ) -> Result<Vec<(Seq, Audited)>, KvError> {
     let mut rows = Vec::new();
-    for table in [tables::AUDIT, tables::SIGN_INS] {
+    for table in tables::AUDIT_PARTS {
         let from = after.map(|seq| tables::after(tables::audited(table, seq)));
         for (key, value) in kv.scan(table, &from.unwrap_or_default(), limit)? {
             rows.push((tables::seq_of(&key)?, key, value));

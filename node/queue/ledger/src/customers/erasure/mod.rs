@@ -32,7 +32,7 @@ const PAGE: usize = 64;
 type Visit = fn(&mut Tx<'_>, &Step<'_>, &[u8], &[u8]) -> Result<bool, KvError>;
 
 /// The prefixes that an erasure reads, in this order. An `ErasingRow` has an index in this list.
-const PASSES: [(&[u8], Visit); 11] = [
+const PASSES: [(&[u8], Visit); 13] = [
     (tables::AUDIT, texts::audit),
     (tables::SIGN_INS, texts::audit),
     // No notification about the customer's mail is written after this pass.
@@ -46,10 +46,9 @@ const PASSES: [(&[u8], Visit); 11] = [
     (&tables::OPERATORS_NOTICES, texts::queued_notice),
     (&tables::OPERATORS_SENT_NOTICES, texts::sent_notices),
     (tables::SENT_MAIL, mail::forget_sent),
+    (tables::MAIL_ACTIONS, texts::audit),
+    (tables::EXPORTS, texts::audit),
 ];
-
-/// The first passes, which read the audit.
-const AUDIT_PASSES: usize = 2;
 
 /// One ContinueErasure.
 struct Step<'a> {
@@ -128,14 +127,13 @@ fn walk(tx: &mut Tx<'_>, step: &Step<'_>) -> Result<Option<(u32, Vec<u8>)>, KvEr
     let mut pass = step.erasing.pass;
     let mut from = step.erasing.from.to_vec();
     let mut work = 0;
-    // A domain that was only ordered had no mail, so only the audit can name it.
-    let passes = if step.erasing.was_protected {
-        &PASSES[..]
-    } else {
-        &PASSES[..AUDIT_PASSES]
-    };
-    while let Some((prefix, visit)) = passes.get(pass as usize) {
-        let page = tx.kv.scan(prefix, &from, PAGE)?;
+    while let Some((prefix, visit)) = PASSES.get(pass as usize) {
+        // A domain that was only ordered had no mail, so only the audit can name it.
+        let page = if step.erasing.was_protected || tables::AUDIT_PARTS.contains(prefix) {
+            tx.kv.scan(prefix, &from, PAGE)?
+        } else {
+            Vec::new()
+        };
         let is_last = page.len() < PAGE;
         for (key, value) in page {
             if work >= WORK_MAX {

@@ -131,7 +131,10 @@ pub fn traces(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Traces>, KvErro
     let mut is_known = earlier.is_some();
     // RemoveDomain takes a domain out of its accounts. Afterwards only the audit says whose they were.
     let mut last_given = BTreeMap::new();
-    for (key, value) in kv.scan(tables::AUDIT, &[], usize::MAX)? {
+    let parts = [tables::AUDIT, tables::MAIL_ACTIONS, tables::EXPORTS];
+    let rows = parts.map(|table| row::stream(kv, table.to_vec(), Vec::new(), usize::MAX));
+    for found in rows.into_iter().flatten() {
+        let (key, value) = found?;
         let entry: proto::AuditRow = row::decode(&key, &value)?;
         let act = Act::of_row(&entry);
         if entry.domain == domain.as_str() {

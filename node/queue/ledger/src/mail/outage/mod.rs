@@ -45,11 +45,12 @@ pub struct Outage {
     pub is_repeat: bool,
     /// Once the primary is back, the mail up to this position belongs to the outage.
     pub last_seq: Seq,
-    /// The outage's messages that are still open. The others count by their fate. A redelivered message counts again.
+    /// The outage's messages that are queued, refused or on hold. The others count by their fate. A redelivered
+    /// message counts again.
     pub waiting: u64,
     pub delivered: u64,
     pub bounced: u64,
-    /// Dropped or discarded messages.
+    /// Dropped, discarded or deleted messages.
     pub dropped: u64,
     /// The last event that was announced about this.
     pub announced: EventKind,

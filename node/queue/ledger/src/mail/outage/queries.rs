@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 pub use super::curve::outage_curve;
 use crate::migration::mail::untyped_outages;
-use crate::query::counts;
+use crate::query::{counts, not_deleted};
 use crate::{KvError, KvRead, Outage, row, tables};
 
 /// Whether a primary is up, according to the cluster's last check.
@@ -34,12 +34,20 @@ pub fn reach(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Reach>, KvError>
     }))
 }
 
-/// The oldest first.
+/// The oldest first. Deleted mail counts as dropped, although the stored outage has it as waiting until it is dropped.
 pub fn outages(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<Outage>, KvError> {
     let row: proto::OutagesRow = row::get(kv, &tables::outages(domain))?.unwrap_or_default();
     let mut all: Vec<Outage> = row.outages.iter().map(Outage::from).collect();
     if let Some(running) = all.last_mut().filter(|it| it.until.is_none()) {
         running.waiting = counts(kv, domain)?.messages;
+    }
+    if all.iter().any(|outage| outage.waiting > 0) {
+        let not_deleted = not_deleted(kv, domain)?;
+        for outage in &mut all {
+            let deleted = outage.waiting.saturating_sub(not_deleted);
+            outage.waiting -= deleted;
+            outage.dropped += deleted;
+        }
     }
     Ok(all)
 }

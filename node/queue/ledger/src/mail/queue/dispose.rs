@@ -311,5 +311,6 @@ fn add_to_audit(
             .collect(),
         ..proto::AuditRow::default()
     };
-    audit::apply::note(tx, audit::apply::DECISIONS, &act, entry)
+    let part = audit::apply::part_of_mail_actions(tx.kv)?;
+    audit::apply::note(tx, part, &act, entry)
 }

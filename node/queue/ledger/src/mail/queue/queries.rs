@@ -80,6 +80,13 @@ pub fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
     counts_at(kv, &tables::counts(domain))
 }
 
+/// The domain's open messages without the deleted ones. The counts know only those deleted messages that have left the
+/// quota, so the others are included.
+pub fn not_deleted(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
+    let row: proto::CountsRow = row::get(kv, &tables::counts(domain))?.unwrap_or_default();
+    Ok(row.messages.saturating_sub(row.deleted_messages))
+}
+
 /// What the domain uses of its quota: the content of [`charged`], and large envelopes. Deleted mail, and what it has
 /// sent to itself, do not count.
 pub fn quota_used(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
@@ -138,6 +145,40 @@ pub fn charged(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
 /// also counts in each domain.
 pub fn total(kv: &dyn KvRead) -> Result<Counts, KvError> {
     counts_at(kv, tables::TOTAL)
+}
+
+/// [`total`] without the messages that [`not_deleted`] leaves out. While there are any, this reads one row for each
+/// domain with mail, and a message for several domains may count in each.
+pub fn total_not_deleted(kv: &dyn KvRead) -> Result<Counts, KvError> {
+    let total = total(kv)?;
+    if total.messages == 0 || kv.scan(tables::DELETED, &[], 1)?.is_empty() {
+        return Ok(total);
+    }
+    let sum = sum_of_domains(kv)?;
+    // Only the total has the notifications, and only the sum is right if the deleted mail is for several domains.
+    let without = |total: u64, sum: u64, deleted| total.max(sum).saturating_sub(deleted).min(total);
+    Ok(Counts {
+        messages: without(total.messages, sum.messages, sum.deleted_messages),
+        bytes: without(total.bytes, sum.bytes, sum.deleted_bytes),
+    })
+}
+
+/// All open messages, each once for each of its domains. Reads one row for each domain with mail.
+pub fn messages_in_all_domains(kv: &dyn KvRead) -> Result<u64, KvError> {
+    Ok(sum_of_domains(kv)?.messages)
+}
+
+fn sum_of_domains(kv: &dyn KvRead) -> Result<proto::CountsRow, KvError> {
+    let mut sum = proto::CountsRow::default();
+    for found in row::stream(kv, tables::COUNTS.to_vec(), Vec::new(), usize::MAX) {
+        let (key, value) = found?;
+        let row: proto::CountsRow = row::decode(&key, &value)?;
+        sum.messages += row.messages;
+        sum.bytes = sum.bytes.saturating_add(row.bytes);
+        sum.deleted_messages += row.deleted_messages;
+        sum.deleted_bytes = sum.deleted_bytes.saturating_add(row.deleted_bytes);
+    }
+    Ok(sum)
 }
 
 /// The number of messages with anything to deliver to the domain.
