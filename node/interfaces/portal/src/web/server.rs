@@ -21,6 +21,7 @@ use holdfast_system::open_files;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
@@ -148,7 +149,7 @@ impl ConnectionHandler for Port {
         match handshake {
             Ok(Ok(stream)) => {
                 let silence = SilenceLimit::default();
-                let stream = TokioIo::new(silence.apply_to(stream, |tls| tls.get_ref().0));
+                let stream = silence.apply_to(stream, |tls| tls.get_ref().0);
                 let browser = Browser {
                     client,
                     connection,
@@ -169,9 +170,9 @@ struct Browser {
     silence: SilenceLimit,
 }
 
-async fn serve_http<S>(stream: S, site: Site, browser: Browser, stop: CancellationToken)
+async fn serve_http<S>(mut stream: S, site: Site, browser: Browser, stop: CancellationToken)
 where
-    S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
+    S: AsyncRead + AsyncWrite + Unpin + Send,
 {
     let Browser {
         client,
@@ -179,6 +180,8 @@ where
         silence,
     } = browser;
     let evicted = connection.evicted.clone();
+    // The connection keeps its place, and can be evicted, until it is closed.
+    let _open = connection.clone();
     let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(Client(client));
@@ -195,22 +198,34 @@ where
         .timer(TokioTimer::new())
         .header_read_timeout(WAIT_MAX)
         .max_buf_size(HEAD_BYTES_MAX)
-        .serve_connection(stream, TowerToHyperService::new(service));
-    tokio::pin!(connection);
+        .serve_connection(TokioIo::new(&mut stream), TowerToHyperService::new(service));
+    let mut connection = Box::pin(connection);
     let ended = tokio::select! {
         ended = &mut connection => ended,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
-            connection.await
+            (&mut connection).await
         }
         () = evicted.cancelled() => {
             connection.as_mut().graceful_shutdown();
-            tokio::time::timeout(CLOSING_TIME_MAX, connection).await.unwrap_or(Ok(()))
+            tokio::time::timeout(CLOSING_TIME_MAX, &mut connection).await.unwrap_or(Ok(()))
         }
     };
+    drop(connection);
     if let Err(error) = ended {
-        tracing::debug!(%client, "a browser's connection broke off: {error}");
+        return tracing::debug!(%client, "a browser's connection broke off: {error}");
     }
+    tokio::select! {
+        _ = tokio::time::timeout(WAIT_MAX, discard_the_rest(&mut stream)) => {}
+        () = stop.cancelled() => {}
+        () = evicted.cancelled() => {}
+    }
+}
+
+/// Reads until the client closes the connection. Many clients send their whole body before they read the response. If
+/// the socket were closed meanwhile, they would report a broken connection instead of the refusal.
+async fn discard_the_rest(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<u64> {
+    tokio::io::copy(stream, &mut tokio::io::sink()).await
 }
 
 async fn answer(site: Site, request: Request<Body>) -> Result<Response, Infallible> {
@@ -291,13 +306,12 @@ mod tests {
     async fn answers(length: usize, later: &str) -> String {
         let (mut client, server) = tokio::io::duplex(HEAD_BYTES_MAX);
         let stop = CancellationToken::new();
-        let server = serve_http(TokioIo::new(server), site(Router::new()), browser(), stop);
-        let client = async {
+        let server = serve_http(server, site(Router::new()), browser(), stop);
+        let client = async move {
             let head = format!("POST / HTTP/1.1\r\nContent-Length: {length}\r\n\r\n");
             client.write_all(head.as_bytes()).await.unwrap();
             tokio::time::sleep(Duration::from_millis(100)).await;
-            // The connection may be closed.
-            drop(client.write_all(later.as_bytes()).await);
+            client.write_all(later.as_bytes()).await.unwrap();
             let mut answers = String::new();
             client.read_to_string(&mut answers).await.unwrap();
             answers
@@ -320,6 +334,12 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_client_that_sends_its_large_body_before_it_reads_gets_the_refusal() {
+        let answer = answers(1 << 20, &"x".repeat(1 << 20)).await;
+        assert!(answer.contains("404 Not Found"), "{answer}");
+    }
+
+    #[tokio::test]
     async fn a_connection_is_evicted_only_after_its_response() {
         let connections = Connections::new(limits(2));
         let address = browser().client;
@@ -338,12 +358,7 @@ mod tests {
         let site =
             site(Router::new().route("/", get(move || async move { Body::from_stream(pieces()) })));
         let (mut client, server) = tokio::io::duplex(1_000);
-        let server = serve_http(
-            TokioIo::new(server),
-            site,
-            browser,
-            CancellationToken::new(),
-        );
+        let server = serve_http(server, site, browser, CancellationToken::new());
         let client = async {
             let request = b"GET / HTTP/1.1\r\n\r\n";
             client.write_all(request).await.unwrap();
