@@ -72,6 +72,9 @@ pub const FEED_RECORDS: u32 = 11;
 /// An audit entry without a change, such as that of an export of mail, can be about a domain.
 pub const DOMAIN_NOTES: u32 = 11;
 
+/// Actions on mail have their own part of the audit (`customers/audit/apply.rs`).
+pub const AUDIT_OF_MAIL: u32 = 11;
+
 /// Mail that is deleted no longer counts towards the quota.
 pub const DELETION_FREES_QUOTA: u32 = 11;
 

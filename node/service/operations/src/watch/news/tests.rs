@@ -294,7 +294,7 @@ fn the_report_of_an_outage_gives_facts_and_does_not_wait_for_deferred_spam() {
     assert_eq!(
         text.body(),
         "The server has accepted 1 message from the outage of 2027-01-15 08:00 UTC. 3 messages: still refused by the \
-         server, and kept for now. 1 message: deferred by the server, on hold or deleted.\n\n\
+         server, and kept for now. 1 message: deferred by the server, or on hold.\n\n\
          The server called these mailboxes unknown (with the number of messages): sales (2), admin (1).\n\n\
          The most frequent reply: 550 5.1.1 no such user\n\n\
          Spam and mistyped addresses need no action. If the server should accept some of this mail, fix the server, and \
