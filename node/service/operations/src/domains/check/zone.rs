@@ -157,7 +157,8 @@ pub fn advice<'a>(
             }
         };
         // The TLSA records follow the last line of `Zone::lines`, which says that they belong in the nodes' zones.
-        let tlsa = TlsaRecords::read(&view, &ours)?;
+        let further = query::acme(&view)?.map_or(Vec::new(), |acme| acme.directory.mx_names);
+        let tlsa = TlsaRecords::read(&view, &certified(&ours, &[senders, further].concat()))?;
         let next = tlsa.next.map(|(_, lines)| lines).unwrap_or_default();
         let tlsa = tlsa.now.iter().chain(&next);
         let tlsa: String = tlsa.map(|line| format!(";   {line}\n")).collect();
@@ -173,6 +174,14 @@ pub fn advice<'a>(
             notes,
         })
     })
+}
+
+/// The hosts that the certificate is for. A change of its key names only their TLSA records, so the record of any other
+/// host would become wrong unnoticed.
+fn certified(hosts: &[String], names: &[String]) -> Vec<String> {
+    let is_named =
+        |host: &&String| (names.iter()).any(|name| ascii(name).eq_ignore_ascii_case(&ascii(host)));
+    hosts.iter().filter(is_named).cloned().collect()
 }
 
 /// The domain's MX records. `None`: the DNS does not answer.
@@ -219,4 +228,17 @@ pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Zone
         }
         ZoneFindings { findings, silent }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_mx_name_gets_a_tlsa_record_only_if_the_certificate_is_for_it() {
+        let hosts = ["mx1.example", "Backup.old.example"].map(String::from);
+        assert_eq!(certified(&hosts, &hosts[..1]), hosts[..1]);
+        let names = ["backup.old.example", "mx1.example"].map(String::from);
+        assert_eq!(certified(&hosts, &names), hosts);
+    }
 }
