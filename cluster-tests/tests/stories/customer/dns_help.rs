@@ -77,6 +77,14 @@ fn a_customer_enters_our_lines_and_every_node_looks_whether_they_are_right() {
                 "the MX host gone.example.test has no address",
             ),
             ("example.test. TXT here", "has no MX record"),
+            (
+                "example.test. MX 20 n1.holdfast.test.",
+                "name only our nodes",
+            ),
+            (
+                "example.test. MX 10 mail.example.test.\nexample.test. MX 20 n1.holdfast.test.example.test.",
+                "the MX record for n1.holdfast.test lacks the final dot",
+            ),
         ] {
             zone.says(&format!("{OURS}{theirs}{said}"));
             let (code, found) = check(&sandbox);
@@ -85,6 +93,12 @@ fn a_customer_enters_our_lines_and_every_node_looks_whether_they_are_right() {
             assert!(
                 faults.iter().any(|fault| fault.contains(expected)),
                 "{said}: {faults:?}"
+            );
+            let shown = sandbox.must("n1", &["domain", "show", DOMAIN]);
+            let mut problems = shown["problems"].as_array().expect("problems").iter();
+            assert!(
+                problems.any(|it| it["kind"] == "dns_fault" || it["kind"] == "unprotected"),
+                "{said}: {shown}"
             );
         }
 

@@ -49,7 +49,6 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
     apart(|| {
         let mut primary = Mailbox::new();
         let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
-        primary.come_up();
         let zone = Zone::new(Duration::from_secs(1));
         zone.says(UNPROTECTED);
         let dns = ["--dns", &zone.address().to_string()];
@@ -61,6 +60,16 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         let home = format!("{}/d/{DOMAIN}", portal(&sandbox, "n1"));
         sign_in(&page, &portal(&sandbox, "n1"));
         page.expect("Not protected");
+
+        // A server that does not let the nodes in yet has no outage.
+        page.expect("We cannot reach your server yet");
+        let text = page.text();
+        for word in ["is queued", "Outages of your server"] {
+            assert!(!text.contains(word), "{word}: {text}");
+        }
+        look(&page, "new");
+        primary.come_up();
+        drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
         expect_steps(
             &page,
             &[
@@ -72,7 +81,6 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
                 "signing",
             ],
         );
-        look(&page, "new");
 
         // The customer copies the last record's value, and puts it into the zone.
         page.follow("Add our MX records");
@@ -103,11 +111,30 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         );
         look(&page, "incomplete");
         let all = (1..=3).map(|it| format!("example.test. MX 20 n{it}.holdfast.test.\n"));
-        zone.says(&format!("{UNPROTECTED}{}", String::from_iter(all)));
-        wait_for("all records", || {
-            drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
-            (!page.text().contains("Missing")).then_some(())
-        });
+        let all = String::from_iter(all);
+        let publish = |records: &str, shown: &str| {
+            zone.says(records);
+            wait_for(shown, || {
+                drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
+                page.text().contains(shown).then_some(())
+            });
+        };
+
+        // Our records replace that of the customer's server.
+        let (_, addresses) = UNPROTECTED.split_once('\n').expect("the MX record");
+        publish(
+            &format!("{addresses}{all}"),
+            "Your DNS records have a fault",
+        );
+        let second = "return document.querySelector('.mx-chain > li + li').textContent";
+        let second = page.run(second).to_string();
+        assert!(
+            second.contains("Your mail server") && second.contains("Missing from the DNS"),
+            "{second}"
+        );
+        page.expect("Add our MX records");
+        look(&page, "dns-fault");
+        publish(&format!("{UNPROTECTED}{all}"), "Your domain is protected.");
         expect_hosts(&page, "Listed, Listed, Listed");
         expect_steps(
             &page,

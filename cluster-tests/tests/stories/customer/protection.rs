@@ -141,8 +141,12 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
         views.show(
             &sandbox,
             ("not_accepting", "red"),
-            "No new mail is accepted now",
+            "This backup server is cut off",
         );
+        let text = page.text();
+        assert!(text.contains("State not known here"), "{text}");
+        assert!(text.contains("Not accepting mail now"), "{text}");
+        page.look("cut-off", [PHONE, LAPTOP]);
         let checked = sandbox.ask("n1", &["domain", "check", DOMAIN]);
         let checked = String::from_utf8_lossy(&checked.stdout);
         assert!(checked.contains("this result was not stored"), "{checked}");

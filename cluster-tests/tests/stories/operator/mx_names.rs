@@ -61,7 +61,7 @@ fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_g
         advised(&["old.test"]);
         let found = said(&sandbox, &["domain", "check", DOMAIN]);
         assert!(found.contains("3 of our 3 nodes come after"), "{found}");
-        assert!(!found.contains("of our nodes are MX hosts"), "{found}");
+        assert!(!found.contains("and should list"), "{found}");
         let drain = said(&sandbox, &["node", "drain", "n2", "--dry-run"]);
         assert!(drain.contains("of 1 domain lead to n2"), "{drain}");
         assert!(!drain.contains("no node accepts mail"), "{drain}");

@@ -17,7 +17,7 @@ use crate::private_addresses::PrivateAddresses;
 
 #[derive(Clone, Debug, Default)]
 pub struct Service {
-    /// Why no node accepts mail.
+    /// Why no node accepts mail. Without a quorum, that is known only of this node.
     pub obstacle: Option<Obstacle>,
     /// Set while the disks are nearly full. A domain that stores more bytes than this gets no new mail.
     pub disk_share: Option<u64>,
@@ -44,7 +44,7 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NoQuorum => "too few of our servers answer",
+            Self::NoQuorum => "this backup server reaches too few of the others",
             Self::Stalled => "our servers cannot store it",
             Self::NoRoom => "the disks of our servers are nearly full",
             Self::LargeUser => {

@@ -90,7 +90,7 @@ pub use customers::source::{
 };
 pub use customers::usage::apply::SWEEP_USAGE_MAX;
 pub use customers::usage::{Amount, Bill, Month, PlanDays, USAGE_MONTHS, Usage};
-pub use customers::zone::{Zone, ZoneCheck, ZoneRecord};
+pub use customers::zone::{ServerPlace, Zone, ZoneCheck, ZoneRecord};
 pub use customers::{account, allowance, colleague, inbox, issuer, notice, server_change, signing};
 pub use effect::Effect;
 pub use kv::{BATCH_BYTES, Kv, KvError, KvRead, MemoryKv, Metered, Part, Row};

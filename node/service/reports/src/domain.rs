@@ -1,13 +1,13 @@
 //! One domain, as operators see it.
 
 use holdfast_context::Cluster;
-use holdfast_ledger::{KvError, KvRead, Outage, query};
+use holdfast_ledger::{KvError, KvRead, Outage};
 use holdfast_mail::Sentence;
 use holdfast_operations::Error;
 use holdfast_operations::domains::contract::retired;
 use holdfast_operations::domains::explain::{self, Units};
 use holdfast_operations::domains::names::record;
-use holdfast_operations::domains::state::Audience;
+use holdfast_operations::domains::state::{Audience, outages};
 use holdfast_operations::domains::summary::{Stage, Summary};
 
 /// The domain's settings and state. For a retired domain (its cancellation has ended), the error explains that.
@@ -31,6 +31,6 @@ pub fn sentences(
 
 /// The outages of the domain's primary, the newest first.
 pub fn outages(cluster: &Cluster, name: &str) -> Result<Vec<Outage>, Error> {
-    let all = query::outages(&cluster.view(), &record(cluster, name)?.name)?;
+    let all = outages::listed(&cluster.view(), &record(cluster, name)?)?;
     Ok(all.into_iter().rev().collect())
 }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::explain;
-use holdfast_operations::domains::state::Audience;
+use holdfast_operations::domains::state::{Audience, outages};
 use holdfast_operations::pickup::request::{NotStarted, Pending};
 use holdfast_operations::self_service::deliver_now;
 use schemars::JsonSchema;
@@ -295,7 +295,7 @@ pub(super) async fn outages(
     Path(name): Path<String>,
 ) -> Result<Json<OutageList>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
-    let all = query::outages(&portal.cluster.view(), &record.name)?;
+    let all = outages::listed(&portal.cluster.view(), &record)?;
     let outages = all.into_iter().rev().map(|outage| Outage {
         id: outage.id.0.to_string(),
         since: outage.since.into(),

@@ -13,7 +13,7 @@ use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_operations::mail_search::Rights;
-use holdfast_operations::whereabouts::{self, FailedTries, Recipient};
+use holdfast_operations::whereabouts::{self, FailedTries, Recipient, RunningTransfers};
 
 use crate::page::count;
 
@@ -29,6 +29,7 @@ struct Answers {
     nodes: Vec<NodeLog>,
     /// The failed connections and the next attempt for each domain.
     tries: HashMap<String, FailedTries>,
+    transfers: RunningTransfers,
 }
 
 #[derive(Clone, Debug)]
@@ -45,6 +46,7 @@ impl Copies {
             let reports = cluster.reports_with_tries().await;
             let voters = reports.iter().filter(|report| report.member.voter).count();
             let tries = FailedTries::by_domain(&reports, |_| true);
+            let transfers = RunningTransfers::from_reports(&reports);
             let nodes = reports.into_iter().filter_map(|report| {
                 let last = report.status.ok()?.last_log?.index;
                 let region = report.member.region;
@@ -55,6 +57,7 @@ impl Copies {
                 voters,
                 nodes,
                 tries,
+                transfers,
             }));
             tokio::time::sleep(ASK_EVERY).await;
         }
@@ -75,12 +78,17 @@ impl Copies {
         now: Timestamp,
     ) -> Result<Vec<Recipient>, KvError> {
         let message = whereabouts::locate(view, rights, id, now)?;
-        Ok(self.with_attempts(message.map_or_else(Vec::new, |it| it.recipients)))
+        Ok(self.with_attempts(id, message.map_or_else(Vec::new, |it| it.recipients)))
     }
 
-    /// Only the nodes know that an external server cannot be reached.
-    pub(crate) fn with_attempts(&self, mut recipients: Vec<Recipient>) -> Vec<Recipient> {
+    /// Only the nodes know that the message is being transferred, or that an external server cannot be reached.
+    pub(crate) fn with_attempts(
+        &self,
+        id: MessageId,
+        mut recipients: Vec<Recipient>,
+    ) -> Vec<Recipient> {
         let answers = self.0.load();
+        answers.transfers.mark(id, &mut recipients);
         for to in &mut recipients {
             let domain = to.domain.as_ref();
             if let Some(tried) = domain.and_then(|it| answers.tries.get(it.as_str())) {
@@ -127,7 +135,7 @@ mod tests {
         let mut answers = Answers {
             voters: 3,
             nodes: vec![node("eu", 10), node("eu", 10), node("us", 9)],
-            tries: HashMap::new(),
+            ..Answers::default()
         };
         assert_eq!(copies(&answers, Seq::new(9, 3)), "3 servers in 2 regions");
         assert_eq!(copies(&answers, Seq::new(10, 0)), "2 servers");

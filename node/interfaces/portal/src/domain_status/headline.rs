@@ -8,7 +8,7 @@ use holdfast_ledger::{KvError, WhileUp};
 use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_operations::domains::explain::demand_fix;
-use holdfast_operations::domains::state::{Audience, Colour, Kind, Problem};
+use holdfast_operations::domains::state::{Audience, Colour, Kind, Obstacle, Problem};
 use holdfast_operations::mail_search::Tally;
 
 use super::other_problems::{self, Remark};
@@ -172,7 +172,7 @@ impl Summary {
     fn says_server_is_down(&self) -> bool {
         match self.state {
             State::Queued | State::Refused => self.status.is_in_outage(),
-            state => state == State::Down,
+            state => state == State::Down && !self.status.awaits_server,
         }
     }
 
@@ -202,6 +202,7 @@ impl Alarm {
     ) -> Option<Self> {
         let is_new = matches!(kind, Kind::Unprotected { was_protected, .. } if !was_protected);
         let headline = match kind {
+            Kind::NotAccepting(Obstacle::NoQuorum) => "This backup server is cut off",
             Kind::NotAccepting(_) => "No new mail is accepted now",
             Kind::Cancelled(_) => "Cancelled",
             Kind::Suspended => "Suspended",
@@ -260,18 +261,23 @@ fn main_point(domain: &Domain, status: &DomainStatus) -> MainPoint {
         let refusal = format!("Your server refused {}", count(refused, "message"));
         let fate = refused_outlook(status).to_owned();
         let new = new_mail_text(status);
-        return if status.is_in_outage() {
-            point(
-                State::Refused,
-                DOWN.to_owned(),
-                vec![new, refusal + ".", fate],
-            )
-        } else if status.state.problems.is_empty() {
-            let usual = format!("{refusal}, as is usual with spam.");
-            point(State::Refused, PROTECTED.to_owned(), vec![usual, fate, new])
-        } else {
-            point(State::Refused, refusal, vec![fate, new])
-        };
+        if status.is_in_outage() {
+            let sentences = vec![new, refusal + ".", fate];
+            return point(State::Refused, DOWN.to_owned(), sentences);
+        }
+        let is_about_dns = |it: &Problem| matches!(it.kind, Kind::DnsFault { .. });
+        if !status.state.problems.iter().all(is_about_dns) {
+            return point(State::Refused, refusal, vec![fate, new]);
+        }
+        let usual = format!("{refusal}, as is usual with spam.");
+        let headline = dns_headline(status).unwrap_or(PROTECTED);
+        let sentences = shortfall_text(status).into_iter().chain([usual, fate, new]);
+        return point(State::Refused, headline.to_owned(), sentences.collect());
+    }
+    if status.awaits_server {
+        let text = "It must accept our connections, so that we can deliver your mail.";
+        let headline = "We cannot reach your server yet".to_owned();
+        return point(State::Down, headline, vec![text.to_owned()]);
     }
     if status.state.down().is_some() {
         return point(State::Down, DOWN.to_owned(), vec![new_mail_text(status)]);
@@ -289,28 +295,31 @@ fn main_point(domain: &Domain, status: &DomainStatus) -> MainPoint {
         let headline = format!("{} expired without a bounce", count(missed, "message"));
         return point(State::Missed, headline, vec![new_mail_text(status)]);
     }
-    let shortfall = status.state.mx.shortfall();
-    let headline = if shortfall.is_some() && status.state.problems.is_empty() {
-        "Protected, but MX records are missing"
-    } else if status.is_all_delivered() {
-        "All delivered"
-    } else {
-        "No mail is queued"
+    let headline = match dns_headline(status) {
+        Some(headline) => headline,
+        None if status.is_all_delivered() => "All delivered",
+        None => "No mail is queued",
     };
-    let protected = status.state.problems.is_empty().then(|| match shortfall {
-        Some(shortfall) => {
-            format!("{PROTECTED}, but its DNS has only {shortfall} for our hosts.")
-        }
-        None => format!("{PROTECTED}."),
-    });
-    point(
-        State::Idle,
-        headline.to_owned(),
-        protected
-            .into_iter()
-            .chain([new_mail_text(status)])
-            .collect(),
-    )
+    let protected = (status.state.problems.is_empty())
+        .then(|| shortfall_text(status).unwrap_or_else(|| format!("{PROTECTED}.")));
+    let sentences = protected.into_iter().chain([new_mail_text(status)]);
+    point(State::Idle, headline.to_owned(), sentences.collect())
+}
+
+/// The headline of a domain that has no graver problem than its DNS records.
+fn dns_headline(status: &DomainStatus) -> Option<&'static str> {
+    match status.state.problems.first().map(|it| &it.kind) {
+        Some(Kind::DnsFault { .. }) => Some("Your DNS records have a fault"),
+        None if status.state.mx.is_partial() => Some("Protected, but MX records are missing"),
+        _ => None,
+    }
+}
+
+fn shortfall_text(status: &DomainStatus) -> Option<String> {
+    let shortfall = status.state.mx.shortfall()?;
+    Some(format!(
+        "{PROTECTED}, but its DNS has only {shortfall} for our hosts."
+    ))
 }
 
 /// What the owner should know besides the main point.
@@ -476,6 +485,9 @@ fn next_try(status: &DomainStatus) -> String {
 fn new_mail_text(status: &DomainStatus) -> String {
     let policy = &status.policy;
     let primary = &status.primary;
+    if status.state.gets_no_mail() {
+        return server_text(status);
+    }
     match policy.stop {
         Some(holdfast_ledger::Stop::Paused(_)) => {
             return "New mail is queued until the pause ends.".to_owned();
@@ -493,10 +505,7 @@ fn new_mail_text(status: &DomainStatus) -> String {
     };
     match &reach.down {
         Some(_) if policy.atrn => "New mail is queued until you fetch it.".to_owned(),
-        Some(_) => format!(
-            "Your server has been down for {}. New mail is queued, and delivered as soon as it is back.",
-            span_in_words(status.now.since(reach.since))
-        ),
+        Some(_) => server_text(status) + " New mail is queued, and delivered as soon as it is back.",
         None if policy.while_up == WhileUp::Pass => {
             "Your server is up. Senders who connect here are passed through to it.".to_owned()
         }
@@ -506,6 +515,18 @@ fn new_mail_text(status: &DomainStatus) -> String {
                 .to_owned()
         }
         None => "Your server is up. New mail that arrives here is passed on to it at once.".to_owned(),
+    }
+}
+
+/// Whether the primary is up, without a promise about new mail.
+fn server_text(status: &DomainStatus) -> String {
+    match &status.reach {
+        Some(reach) if reach.down.is_some() => format!(
+            "Your server has been down for {}.",
+            span_in_words(status.now.since(reach.since))
+        ),
+        Some(_) => "Your server is up.".to_owned(),
+        None => "It is not known whether your server is up.".to_owned(),
     }
 }
 

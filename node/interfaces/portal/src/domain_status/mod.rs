@@ -17,9 +17,10 @@ use holdfast_ledger::query::{self, Counts, DomainRecord, Loss, Reach};
 use holdfast_ledger::{FateCounts, KvError, KvRead, Month, Policy};
 use holdfast_mail::{Domain, Timestamp, Unreached};
 use holdfast_operations::domains::explain;
-use holdfast_operations::domains::state::{DomainState, Kind, States, quota};
+use holdfast_operations::domains::state::{DomainState, Kind, States, outages, quota};
 use holdfast_operations::mail_search::{self, Tally};
 use holdfast_transport::primary::better_host;
+use holdfast_transport::primary::recipient_rule::RecipientRule;
 
 use super::Portal;
 use grace::Grace;
@@ -37,8 +38,8 @@ pub(super) struct DomainStatus {
     pub(super) by_mx: bool,
     /// Senders are deferred while the first MX answers.
     pub(super) defers_senders: bool,
-    /// A list of recipients decides who gets mail.
-    pub(super) has_list: bool,
+    /// A list or the primary decides who gets mail.
+    pub(super) validates_recipients: bool,
     pub(super) tally: Tally,
     /// The open mail of the domain and its subdomains.
     pub(super) charged: Counts,
@@ -54,6 +55,8 @@ pub(super) struct DomainStatus {
     pub(super) reach: Option<Reach>,
     /// Recipients whose mail the primary has accepted since it is up again.
     pub(super) delivered: Option<u64>,
+    /// The domain is being set up, and its server does not answer yet. That is no outage.
+    pub(super) awaits_server: bool,
     /// The primary greets, and has taken no mail for so long that this is an outage.
     pub(super) has_stall_outage: bool,
     /// The beginning and end of the last outage, if it ended within [`OUTAGE_SHOWN`].
@@ -134,7 +137,7 @@ impl DomainStatus {
             primary: explain::destination(&view, record)?,
             by_mx: query::route(&view, domain)?.by_mx,
             defers_senders: better_host::is_expected(&view, domain, &policy)?,
-            has_list: policy.listed_only && !query::recipients(&view, domain, None, 1)?.is_empty(),
+            validates_recipients: RecipientRule::read(&view, domain, &policy, now)?.is_set_up(),
             tally: tally(portal, &view, domain)?,
             quota_usage: query::quota_used(&view, domain)?,
             fates: query::own_usage(&view, domain, Month::containing(now))?
@@ -149,9 +152,10 @@ impl DomainStatus {
                 .filter(|reach| is_back(reach))
                 .map(|_| health.taken),
             reach,
+            awaits_server: outages::awaits_server(&view, record)?,
             has_stall_outage: query::running_outage(&view, domain)?
                 .is_some_and(|it| it.how == Unreached::Stalled),
-            recent_outage: query::outages(&view, domain)?
+            recent_outage: outages::listed(&view, record)?
                 .pop()
                 .and_then(|last| Some((last.since, last.until?)))
                 .filter(|(_, until)| now.since(*until) < OUTAGE_SHOWN),
@@ -175,7 +179,7 @@ impl DomainStatus {
     /// Whether the primary is down. A primary that only refuses our nodes is up from its owner's point of view.
     pub(super) fn is_in_outage(&self) -> bool {
         let refuses_nodes = |kind: &Kind| matches!(kind, Kind::RefusesNodes { .. });
-        self.state.down().is_some() && !self.state.has(refuses_nodes)
+        self.state.down().is_some() && !self.state.has(refuses_nodes) && !self.awaits_server
     }
 
     /// Whether the domain's plan allows inboxes.

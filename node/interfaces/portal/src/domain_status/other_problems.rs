@@ -59,7 +59,7 @@ pub(crate) fn remarks(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
 fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Remark> {
     let mut remark = Remark {
         tone: kind.colour().into(),
-        text: kind.what(status.now),
+        text: kind.what_for_customers(status.now),
         links: Vec::new(),
         expired: None,
     };
@@ -94,6 +94,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         | Kind::RecipientsUnknown
         | Kind::PrimaryUnchecked
         | Kind::Moved { .. }
+        | Kind::DnsFault { .. }
         | Kind::SourceFailed { .. }
         | Kind::ListOutdated { .. }
         | Kind::AddressesWait { .. }
@@ -115,6 +116,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
 /// The page that the problem's advice is about. `None`: the portal has nothing that helps.
 fn cure(kind: &Kind) -> Option<(&'static str, &'static str)> {
     Some(match kind {
+        Kind::DnsFault { .. } => ("dns", "Show the records, and check again"),
         Kind::RecipientsUnknown => ("recipients", "Validate recipients"),
         Kind::SourceFailed { .. } => ("recipients", "Show the source"),
         Kind::ListOutdated { .. } => ("recipients", "Show the list"),

@@ -29,15 +29,33 @@ pub fn first_mx(evidence: &Evidence) -> Option<FirstMx> {
     })
 }
 
+/// Where the MX records have the customer's servers: the hosts that are no nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MxOrder {
+    ServerFirst,
+    /// A node has the same preference as the best of them, or a better one.
+    NodesFirst,
+    NoServer,
+}
+
+pub fn mx_order(evidence: &Evidence) -> MxOrder {
+    let (Ok(records), Some((best, _))) = (usable_records(evidence), best_of_others(evidence))
+    else {
+        return MxOrder::NoServer;
+    };
+    if (records.iter()).any(|mx| mx.preference <= best && evidence.is_ours(&mx.host)) {
+        MxOrder::NodesFirst
+    } else {
+        MxOrder::ServerFirst
+    }
+}
+
 /// The best MX hosts, if they rank before all nodes. They are sorted.
 pub fn hosts_before_nodes(evidence: &Evidence) -> Vec<String> {
-    let (Ok(records), Some((best, firsts))) = (usable_records(evidence), best_of_others(evidence))
+    let (MxOrder::ServerFirst, Some((_, firsts))) = (mx_order(evidence), best_of_others(evidence))
     else {
         return Vec::new();
     };
-    if (records.iter()).any(|mx| mx.preference <= best && evidence.is_ours(&mx.host)) {
-        return Vec::new();
-    }
     let mut firsts = Vec::from_iter(firsts.into_iter().map(str::to_owned));
     firsts.sort_unstable();
     firsts

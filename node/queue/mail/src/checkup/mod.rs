@@ -18,9 +18,9 @@ use crate::Domain;
 use crate::routing::route::Exchanger;
 use crate::routing::sts;
 
-pub use first_mx::{FirstMx, first_mx, hosts_before_nodes};
+pub use first_mx::{FirstMx, MxOrder, first_mx, hosts_before_nodes, mx_order};
 pub use protection::{Protection, protection};
-pub use rules::judge;
+pub use rules::{fault_of_hosts, judge};
 pub use spf::{TxtRecord, spf_records};
 pub use zone::{Preferences, Record, Zone};
 

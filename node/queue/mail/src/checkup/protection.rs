@@ -1,6 +1,6 @@
 //! Whether senders can deliver a domain's mail to the cluster.
 
-use super::rules::{former_node, no_node, not_in_policy, untrusted, usable_records};
+use super::rules::{former_node, missing_dot, no_node, not_in_policy, untrusted, usable_records};
 use super::{Evidence, Finding, Mail, Sts};
 use crate::routing::sts::Mode;
 
@@ -53,7 +53,9 @@ pub fn protection(evidence: &Evidence) -> Result<Protection, String> {
         (None, Some(host), _) if nodes.is_empty() => {
             return Err(format!("{host} does not show its certificate"));
         }
-        _ if nodes.is_empty() => obstacle.or_else(|| Some(no_node(&evidence.domain))),
+        _ if nodes.is_empty() => obstacle
+            .or_else(|| list.iter().find_map(|mx| missing_dot(evidence, &mx.host)))
+            .or_else(|| Some(no_node(&evidence.domain))),
         // Senders obey the last policy that they have read.
         (.., Sts::Unusable(why)) => {
             return Err(format!("the MTA-STS policy cannot be read: {why}"));

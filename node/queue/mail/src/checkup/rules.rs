@@ -5,7 +5,8 @@ use std::net::IpAddr;
 
 use super::zone::PREFERENCE_OF_PRIMARY;
 use super::{
-    About, Evidence, Finding, FirstMx, Leaves, Mail, Sts, Weight, first_mx, is_null, same,
+    About, Evidence, Finding, FirstMx, Leaves, Mail, MxOrder, Sts, Weight, first_mx, is_null,
+    mx_order, same,
 };
 use crate::Domain;
 use crate::routing::route::Exchanger;
@@ -23,22 +24,43 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
             let (former, list): (Vec<_>, Vec<_>) =
                 (list.iter().cloned()).partition(|mx| evidence.is_former(&mx.host));
             found.extend(former.iter().map(|mx| former_node(&mx.host)));
-            found.extend(evidence.untrusted.iter().map(untrusted));
             check_mx_order(evidence, &list, &mut found);
             found.extend(check_first_mx(evidence));
             check_in_service(evidence, &mut of_nodes);
-            for mx in list {
-                check_mx_host(evidence, &mx.host, &mut found);
-                found.extend(foreign_address(evidence, &mx.host));
-            }
         }
     }
     check_own_records(evidence, &mut of_nodes);
     found.extend(of_nodes.into_iter().map(|it| it.about(About::Node)));
-    check_mta_sts(evidence, &mut found);
+    found.extend(check_hosts(evidence));
     found.sort();
     found.dedup();
     found
+}
+
+/// A fault that can keep senders from one of the MX hosts. [`judge`] finds it too. It depends on no setting of the domain.
+pub fn fault_of_hosts(evidence: &Evidence) -> Option<Finding> {
+    let worst = check_hosts(evidence).into_iter().min();
+    worst.filter(|finding| finding.weight == Weight::Fault)
+}
+
+/// Whether senders can use each MX host.
+fn check_hosts(evidence: &Evidence) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if let Ok(list) = usable_records(evidence) {
+        found.extend(evidence.untrusted.iter().map(untrusted));
+        let hosts = list.iter().map(|mx| mx.host.as_str());
+        for host in hosts.filter(|host| !evidence.is_former(host) && !is_placeholder(host)) {
+            check_mx_host(evidence, host, &mut found);
+            found.extend(foreign_address(evidence, host));
+        }
+    }
+    check_mta_sts(evidence, &mut found);
+    found
+}
+
+/// A host that is not meant to exist (RFC 6761). Microsoft 365 has its customers add one to prove their domain.
+fn is_placeholder(host: &str) -> bool {
+    host.ends_with(".invalid")
 }
 
 fn reachability(evidence: &Evidence) -> Finding {
@@ -201,7 +223,7 @@ fn check_mx_order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Findi
                 None => "add your own server, with a smaller number".to_owned(),
             },
         ),
-        Some(theirs) if our_best <= theirs.preference => Finding::fault(
+        Some(theirs) if mx_order(evidence) == MxOrder::NodesFirst => Finding::fault(
             format!(
                 "our {} has preference {our_best}, and {} has {}: mail comes here although the \
                  primary is up",
@@ -221,10 +243,11 @@ fn check_mx_order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Findi
     found.push(finding);
     let wanted = evidence.hosts_wanted.min(nodes);
     if named < wanted {
+        let they_are = if named == 1 { "it is" } else { "they are" };
         found.push(Finding::warning(
             format!(
-                "only {named} of our nodes are MX hosts of {domain}, and {wanted} should be: \
-                 when they are down, no mail comes here"
+                "the MX records of {domain} list only {named} of our nodes, and should list {wanted}: \
+                 while {they_are} down, no mail comes here"
             ),
             "add the rest of the lines of `domain dns`",
         ));
@@ -290,7 +313,9 @@ fn check_mx_host(evidence: &Evidence, name: &str, found: &mut Vec<Finding>) {
     let Some(host) = evidence.hosts.get(name) else {
         return;
     };
-    if let Some(real) = &host.alias_of {
+    if let Some(fault) = missing_dot(evidence, name) {
+        found.push(fault);
+    } else if let Some(real) = &host.alias_of {
         found.push(Finding::fault(
             format!(
                 "the MX host {name} is an alias (CNAME) of {real}, which RFC 2181 section 10.3 \
@@ -309,6 +334,25 @@ fn check_mx_host(evidence: &Evidence, name: &str, found: &mut Vec<Finding>) {
             format!("add an A or AAAA record for {name}, or remove the MX record"),
         ));
     }
+}
+
+/// A DNS server appends the domain to a value that does not end with a dot. A wildcard can give the result an address.
+pub(super) fn missing_dot(evidence: &Evidence, host: &str) -> Option<Finding> {
+    let domain = &evidence.domain;
+    let suffix = format!(".{domain}");
+    let meant = host.strip_suffix(&suffix).filter(|it| it.contains('.'))?;
+    let is_node = evidence.ours.iter().any(|node| same(node, meant));
+    let is_server = meant.ends_with(&suffix)
+        || same(meant, domain.as_str())
+        || evidence.primary.as_ref().is_some_and(|it| same(it, meant));
+    let has_no_address = (evidence.hosts.get(host))
+        .is_some_and(|it| it.addresses.is_empty() && it.unknown.is_none());
+    (is_node && !evidence.is_ours(host) || is_server && has_no_address).then(|| {
+        Finding::fault(
+            format!("the MX record for {meant} lacks the final dot, so senders look for {host}"),
+            format!("end its value with a dot, as in \"{meant}.\""),
+        )
+    })
 }
 
 /// A name that leads to nodes may still have the address of an old backup MX, or of a node that has left.
@@ -362,7 +406,7 @@ fn check_mta_sts(evidence: &Evidence, found: &mut Vec<Finding>) {
     };
     let missing: Vec<&str> = hosts
         .into_iter()
-        .filter(|host| !is_null(host) && !policy.names(host))
+        .filter(|host| !is_null(host) && !is_placeholder(host) && !policy.names(host))
         .collect();
     if missing.is_empty() {
         return found.push(Finding::good(format!(

@@ -191,7 +191,7 @@ fn each_fault_is_found_and_has_a_fix() {
         ),
         (
             changed(|it| it.hosts_wanted = 3),
-            "only 1 of our nodes are MX hosts of a.example, and 2 should be",
+            "list only 1 of our nodes, and should list 2: while it is down",
         ),
         (
             Evidence {
@@ -443,4 +443,90 @@ fn the_nodes_behind_the_mx_hosts_count_and_not_the_records() {
 
     let mixed = with(&["192.0.2.2", "2001:db8::9"], &[backup]);
     assert!(says(&mixed, "but also to 2001:db8::9"));
+}
+
+#[test]
+fn a_record_that_only_proves_the_owner_is_no_fault() {
+    let proof = "ms12345678.msv1.invalid";
+    let evidence = changed(|it| {
+        let (server, node) = ((10, "mail.a.example"), (20, "mx1.ours.example"));
+        it.mail = mx(&[server, node, (32767, proof)]);
+        it.hosts.insert(proof.to_owned(), Host::default());
+        it.mta_sts = sts("enforce", "mx: mail.a.example\nmx: mx1.ours.example");
+    });
+    assert_eq!(faults(&evidence), Vec::<String>::new());
+}
+
+#[test]
+fn a_value_without_its_final_dot_is_named_as_that() {
+    let with = |name: &str, found: Host| {
+        changed(|it| {
+            it.mail = mx(&[(10, "mail.a.example"), (20, name)]);
+            it.hosts.insert(name.to_owned(), found);
+        })
+    };
+    let wildcard = || host("192.0.2.80");
+    for (name, found, meant) in [
+        (
+            "mx1.ours.example.a.example",
+            Host::default(),
+            Some("mx1.ours.example"),
+        ),
+        (
+            "mx1.ours.example.a.example",
+            wildcard(),
+            Some("mx1.ours.example"),
+        ),
+        (
+            "mail.a.example.a.example",
+            Host::default(),
+            Some("mail.a.example"),
+        ),
+        ("mail.a.example.a.example", wildcard(), None),
+        ("mx.eu.a.example", Host::default(), None),
+    ] {
+        let evidence = with(name, found);
+        let fixes = Vec::from_iter(judge(&evidence).into_iter().map(|it| it.fix));
+        let about_dot = fixes.iter().find(|fix| fix.contains("with a dot"));
+        let expected = meant.map(|it| format!("end its value with a dot, as in \"{it}.\""));
+        assert_eq!(about_dot, expected.as_ref(), "{name}");
+        if let Some(expected) = expected {
+            assert!(!fixes.iter().any(|fix| fix.contains("AAAA")), "{fixes:?}");
+            assert_eq!(protection(&evidence).unwrap().fault.unwrap().fix, expected);
+        }
+    }
+}
+
+/// A domain's state is made of the three values on the left.
+#[test]
+fn what_the_cluster_records_of_a_zone_has_a_fault_if_and_only_if_the_check_finds_one() {
+    let names = [
+        "mail.a.example",
+        "mx1.ours.example",
+        "mx0.ours.example",
+        "gone.a.example",
+        "192.0.2.9",
+    ];
+    let preferences = [None, Some(10), Some(20)];
+    for zone in 0..3_usize.pow(5) {
+        let listed = (0..)
+            .zip(names)
+            .filter_map(|(at, name)| Some((preferences[zone / 3_usize.pow(at) % 3]?, name)));
+        let listed = Vec::from_iter(listed);
+        for mta_sts in [Sts::None, sts("enforce", "mx: mx1.ours.example")] {
+            let mut evidence = Evidence {
+                mail: mx(&listed),
+                mta_sts,
+                ..good()
+            };
+            evidence.hosts.insert(names[3].to_owned(), Host::default());
+            assert_eq!(
+                protection(&evidence).unwrap().fault.is_some()
+                    || mx_order(&evidence) != MxOrder::ServerFirst
+                    || fault_of_hosts(&evidence).is_some(),
+                judge(&evidence)[0].weight == Weight::Fault,
+                "{listed:?}"
+            );
+        }
+    }
 }

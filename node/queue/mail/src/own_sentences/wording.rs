@@ -20,8 +20,8 @@ pub fn without_error_numbers(text: &str) -> String {
 /// A stored or received finding, in the words that customers know. Never for a text that quotes a server.
 pub fn finding_for_customers(text: &str) -> String {
     const PHRASES: [(&str, &str); 4] = [
-        ("the lines of `domain dns`", "the records on the page DNS"),
-        ("`domain dns`", "the page DNS"),
+        ("the lines of `domain dns`", "the records from the DNS page"),
+        ("`domain dns`", "the DNS page"),
         ("one of our nodes", "one of our servers"),
         ("this cluster", "this service"),
     ];

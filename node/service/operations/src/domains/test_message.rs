@@ -84,7 +84,7 @@ pub fn send<'a>(
         let to = recipient(&cluster.view(), record, mailbox)?;
         if !cluster.has_quorum() {
             return Err(Error::unavailable(
-                "no mail is accepted now: too few of our servers answer",
+                "this backup server accepts no mail now, because it reaches too few of the others",
             ));
         }
         let mut tested = send_one(cluster, record, &to, Writer::External).await?;

@@ -14,8 +14,12 @@ use holdfast_context::rank::rank;
 use holdfast_context::service::members_hash;
 use holdfast_ledger::customers::notice::DOMAINS_PER_COMMAND_MAX;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
-use holdfast_ledger::{Command, KvError, KvRead, Zone, ZoneCheck, ZoneRecord, level, query};
-use holdfast_mail::checkup::{Evidence, Sts, hosts_before_nodes, protection};
+use holdfast_ledger::{
+    Command, KvError, KvRead, ServerPlace, Zone, ZoneCheck, ZoneRecord, level, query,
+};
+use holdfast_mail::checkup::{
+    Evidence, MxOrder, Sts, fault_of_hosts, hosts_before_nodes, mx_order, protection,
+};
 use holdfast_mail::routing::sts::Mode;
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::dns::Resolver;
@@ -271,6 +275,14 @@ fn further_facts(
         let before = query::zone(view, &record.name)?.and_then(|it| it.zone);
         let before = before.unwrap_or_default();
         zone.first_mx = hosts_before_nodes(evidence);
+        zone.set_server_place(match mx_order(evidence) {
+            MxOrder::ServerFirst => ServerPlace::BeforeNodes,
+            MxOrder::NodesFirst => ServerPlace::NotBeforeNodes,
+            MxOrder::NoServer => ServerPlace::Missing,
+        });
+        if let Some(fault) = fault_of_hosts(evidence) {
+            (zone.host_fault, zone.host_fix) = (fault.what, fault.fix);
+        }
         answer.record(primary_of(view, &record)?, &before, &mut zone);
         match &evidence.mta_sts {
             Sts::Policy(policy) if policy.mode == Mode::Enforce => {

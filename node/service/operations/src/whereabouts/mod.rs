@@ -3,6 +3,7 @@
 //! `read.rs` reads the facts from the ledger, for a row of a list or for a whole message. [`Recipient::says`] words
 //! them. All interfaces use these. They only describe: no delivery depends on them.
 
+mod inbox;
 mod read;
 mod reason;
 #[cfg(test)]
@@ -16,10 +17,11 @@ use holdfast_mail::Unreached;
 use holdfast_mail::printable::plain;
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
-pub use read::{locate, why_queued};
+pub use inbox::locate_in_inbox;
+pub use read::{locate, why_all_mail_waits, why_queued};
 pub use reason::{Meaning, Reason, what_reply_means, why_down};
-pub use tried::FailedTries;
 pub(crate) use tried::transfers;
+pub use tried::{FailedTries, RunningTransfers};
 pub use words::{Reader, Says, common_cause};
 
 #[derive(Clone, Debug)]
@@ -73,11 +75,7 @@ impl Message {
     /// Adds what only the nodes know: running transfers, failed connections, and the time of the next one. The ledger
     /// records no outage of an external server.
     pub fn add_attempts(&mut self, reports: &[NodeReport]) {
-        for (id, domain) in transfers(reports) {
-            if id == self.id {
-                self.add_transfer(&domain);
-            }
-        }
+        RunningTransfers::from_reports(reports).mark(self.id, &mut self.recipients);
         for to in &mut self.recipients {
             if let Some(tried) = to
                 .domain
@@ -86,21 +84,6 @@ impl Message {
             {
                 to.add_attempts(&tried);
             }
-        }
-    }
-
-    /// A transfer is for the domain's queued recipients. If none is left, it began before a person stopped them.
-    fn add_transfer(&mut self, domain: &Domain) {
-        let is_in = |to: &Recipient, states: &[State]| {
-            to.domain.as_ref() == Some(domain) && to.state.is_some_and(|it| states.contains(&it))
-        };
-        let states: &[State] = if self.recipients.iter().any(|to| is_in(to, &[State::Queued])) {
-            &[State::Queued]
-        } else {
-            &[State::OnHold, State::Deleted]
-        };
-        for to in &mut self.recipients {
-            to.schedule.is_in_transfer |= is_in(to, states);
         }
     }
 }

@@ -254,7 +254,7 @@ fn a_message_in_transfer_does_not_wait_and_may_arrive_despite_a_hold() {
     let said = |state: &TestState| {
         let rights = crate::mail_search::Rights::operator();
         let mut message = locate(&state.kv, &rights, id, state.now).unwrap().unwrap();
-        message.add_transfer(&domain(NAME));
+        RunningTransfers([(id, vec![domain(NAME)])].into()).mark(id, &mut message.recipients);
         message.recipients[0].says(Reader::Operator, state.now)
     };
     assert_eq!(

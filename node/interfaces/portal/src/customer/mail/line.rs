@@ -109,7 +109,7 @@ impl Delivery {
         now: Timestamp,
     ) -> Result<Vec<Self>, KvError> {
         let mut all: Vec<Self> = Vec::new();
-        let whereabouts = copies.with_attempts(row.whereabouts(view, now)?);
+        let whereabouts = copies.with_attempts(row.id, row.whereabouts(view, now)?);
         for (to, found) in row.recipients.iter().zip(whereabouts) {
             let says = found.says(Reader::Customer, now);
             match all.iter_mut().find(|known| known.says == says) {

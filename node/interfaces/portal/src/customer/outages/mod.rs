@@ -10,6 +10,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::{OUTAGES_KEPT, query};
 use holdfast_mail::Timestamp;
+use holdfast_operations::domains::state::outages;
 
 use super::session::SignedIn;
 use crate::Portal;
@@ -45,9 +46,10 @@ pub(crate) async fn show(
     Path(name): Path<String>,
     Query(position): Query<Position>,
 ) -> Result<Response, Problem> {
-    let domain = who.domain(&portal, &name)?.name;
+    let record = who.domain(&portal, &name)?;
     let (view, now) = (portal.cluster.view(), portal.cluster.time());
-    let all = query::outages(&view, &domain)?;
+    let all = outages::listed(&view, &record)?;
+    let domain = record.name;
     let end = all
         .iter()
         .position(|outage| Some(outage.id.0) == position.before);

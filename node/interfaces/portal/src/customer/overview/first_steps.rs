@@ -3,6 +3,7 @@
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::state::{Kind, States};
+use holdfast_operations::notices::targets::has_working_target;
 
 use crate::Portal;
 use crate::customer::account::recovery;
@@ -44,6 +45,7 @@ struct Progress {
     is_protected: bool,
     /// The MX records list some of the plan's hosts, but not all.
     lacks_hosts: bool,
+    has_dns_fault: bool,
     has_target: bool,
     /// Whether people would get into their inboxes. `None`: inboxes are not offered, or the customer has declined them.
     has_inboxes: Option<bool>,
@@ -75,7 +77,6 @@ pub(crate) fn read(
     let is_up = status.reach.as_ref().is_some_and(|it| it.down.is_none());
     // Use the stored result: a node that has just started has not checked the zone, and must not show the steps again.
     let was_protected = query::zone(view, domain)?.is_some_and(|it| it.was_protected);
-    let targets = query::targets(view, Some(domain))?;
     let wants_inboxes =
         status.offers_reading() && !query::automatic_links(view, domain)?.is_declined;
     let people = if wants_inboxes {
@@ -96,10 +97,11 @@ pub(crate) fn read(
         is_in_outage: status.is_in_outage(),
         is_protected: was_protected && !state.has(|it| matches!(it, Kind::Unprotected { .. })),
         lacks_hosts: state.mx.is_partial(),
-        has_target: targets.iter().any(|it| it.confirmed),
+        has_dns_fault: state.has(|it| matches!(it, Kind::DnsFault { .. })),
+        has_target: has_working_target(view, Some(domain))?,
         has_inboxes: wants_inboxes
             .then_some(people.is_some() || lacks_confirmations && addresses.waiting == 0),
-        knows_recipients: policy.verify || status.has_list,
+        knows_recipients: status.validates_recipients,
         has_recovery_address: recovery::is_prepared(portal, account)?,
         replies: portal
             .dmarc
@@ -143,14 +145,16 @@ impl Progress {
         let protection = [
             Step {
                 title: "Add our MX records to your DNS",
-                why: if self.lacks_hosts {
+                why: if self.has_dns_fault {
+                    "Your records have a fault. Correct them, and then check them again."
+                } else if self.lacks_hosts {
                     "Some are missing. With all of them, mail still arrives here when one of our hosts fails too."
                 } else {
                     "They tell senders to come here when your server is down."
                 },
                 path: "dns",
                 is_needed: true,
-                is_done: self.is_protected && !self.lacks_hosts,
+                is_done: self.is_protected && !self.lacks_hosts && !self.has_dns_fault,
                 decline: None,
             },
             Step {
@@ -228,6 +232,7 @@ mod tests {
         is_in_outage: true,
         is_protected: false,
         lacks_hosts: false,
+        has_dns_fault: false,
         has_target: false,
         has_inboxes: None,
         lacks_confirmations: false,

@@ -21,7 +21,7 @@ fn idle() -> DomainStatus {
         policy: Policy::default(),
         primary: "mx:25".to_owned(),
         by_mx: false,
-        has_list: false,
+        validates_recipients: false,
         defers_senders: false,
         tally: Tally::default(),
         charged: Counts::default(),
@@ -33,6 +33,7 @@ fn idle() -> DomainStatus {
         bounced: bounced(0),
         reach: Some(server(None, 134)),
         delivered: None,
+        awaits_server: false,
         has_stall_outage: false,
         recent_outage: None,
         next_try_at: None,
@@ -257,6 +258,31 @@ fn the_headline_says_what_matters_most() {
 }
 
 #[test]
+fn refused_spam_hides_nothing_about_the_dns() {
+    for refused in [0, 1] {
+        let status = || with(|s| s.tally.refused = refused);
+        let mut partial = status();
+        partial.state.mx.listed = vec!["n1".to_owned()];
+        partial.state.mx.missing = vec!["n2".to_owned(), "n3".to_owned()];
+        let partial = summary(partial);
+        assert_eq!(partial.headline, "Protected, but MX records are missing");
+        assert!(partial.says().contains("only 1 of 3 MX records"));
+
+        let (why, fix) = ("it lists only our nodes".to_owned(), "add one".to_owned());
+        let wrong = summary(and(status(), Kind::DnsFault { why, fix }));
+        assert_eq!(wrong.headline, "Your DNS records have a fault");
+        assert!(wrong.says().ends_with("only our backup servers. Add one."));
+    }
+}
+
+#[test]
+fn a_server_that_is_being_set_up_has_no_outage() {
+    let summary = summary(down(with(|s| s.awaits_server = true)));
+    assert_eq!(summary.headline, "We cannot reach your server yet");
+    assert!(!summary.status.is_in_outage() && !summary.says().contains("queued"));
+}
+
+#[test]
 fn the_reply_of_a_server_is_shown_as_it_is() {
     let reply = "451 Mailbox node EX02 is offline, the cluster has no quorum";
     let status = DomainStatus {
@@ -284,10 +310,20 @@ fn a_domain_that_takes_no_mail_says_so_first_and_shows_nothing_green() {
     for (kind, title) in [
         (unprotected, "Not protected"),
         (
-            Kind::NotAccepting(Obstacle::NoQuorum),
+            Kind::NotAccepting(Obstacle::NoRoom),
             "No new mail is accepted now",
         ),
+        (
+            Kind::NotAccepting(Obstacle::NoQuorum),
+            "This backup server is cut off",
+        ),
     ] {
+        let in_outage = summary(and(down(idle()), kind.clone()));
+        assert_eq!(
+            in_outage.text.to_string(),
+            "Your server has been down for 2 hours 14 minutes.",
+            "no new mail is queued"
+        );
         let summary = summary(and(idle(), kind));
         assert_eq!(
             (summary.title(), summary.colour(), summary.tone),

@@ -6,14 +6,14 @@ mod outage_strip;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::DomainRecord;
 use holdfast_ledger::{KvError, KvRead};
-use holdfast_operations::domains::state::{Audience, DomainState};
+use holdfast_operations::domains::state::{Audience, DomainState, outages};
 
 pub(crate) use mx_chain::MxChain;
 pub(crate) use outage_strip::OutageStrip;
 
 pub(crate) struct Protection {
     pub(crate) chain: MxChain,
-    /// `None`: the customer fetches the mail, so the server is not watched.
+    /// `None`: the customer fetches the mail, so the server is not watched, or a new domain's server does not answer yet.
     pub(crate) strip: Option<OutageStrip>,
 }
 
@@ -27,9 +27,8 @@ impl Protection {
     ) -> Result<Self, KvError> {
         let now = cluster.ledger_now();
         let chain = MxChain::read(cluster, view, record, &state.mx, audience, now)?;
-        let strip = chain
-            .is_watched()
-            .then(|| OutageStrip::read(view, record, now));
+        let has_history = chain.is_watched() && !outages::awaits_server(view, record)?;
+        let strip = has_history.then(|| OutageStrip::read(view, record, now));
         Ok(Self {
             strip: strip.transpose()?,
             chain,

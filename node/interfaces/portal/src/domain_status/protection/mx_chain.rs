@@ -12,10 +12,11 @@ use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span_in_words;
 use holdfast_mail::{Timestamp, Unreached};
 use holdfast_operations::domains::mx_coverage::{MxCoverage, is_host_of};
-use holdfast_operations::domains::state::Audience;
+use holdfast_operations::domains::state::{Audience, HostService, ServerListing};
 use holdfast_transport::primary::health;
 
 const IN_DNS: &str = "Listed in the DNS";
+const NOT_IN_DNS: &str = "Missing from the DNS";
 
 #[derive(Template)]
 #[template(path = "protection/mx_chain.html")]
@@ -85,14 +86,16 @@ impl MxChain {
     ) -> Result<Self, KvError> {
         let policy = query::policy(view, &record.name)?;
         let is_watched = health::leaves(&policy) == Leaves::Delivered;
-        let is_ours_first = policy.first_mx || !is_watched;
+        let listing = ServerListing::read(view, record)?;
+        let is_bypassed = listing.is_some_and(ServerListing::is_bypassed) && !mx.listed.is_empty();
+        let is_ours_first = listing.is_none() && policy.first_mx || !is_watched || is_bypassed;
         let theirs = Tier {
             title: match audience {
                 Audience::Customer => "Your mail server",
                 Audience::Operator => "The customer's server",
             },
             is_ours: false,
-            hosts: vec![own_server(view, record, &policy, now)?],
+            hosts: vec![own_server(view, record, &policy, listing, now)?],
         };
         let ours = Tier {
             title: if is_ours_first {
@@ -121,6 +124,7 @@ fn own_server(
     view: &dyn KvRead,
     record: &DomainRecord,
     policy: &Policy,
+    listing: Option<ServerListing>,
     now: Timestamp,
 ) -> Result<MxHostTile, KvError> {
     use FactMark::{Fine, Lacking, Unknown};
@@ -134,15 +138,13 @@ fn own_server(
     let has_port = health::leaves(policy) == Leaves::Delivered && *port != 25;
     let mut facts = Vec::new();
     if health::leaves(policy) == Leaves::Delivered {
-        let is_read = query::zone(view, &record.name)?.is_some_and(|it| it.zone.is_some());
-        if is_read && !by_mx && !policy.first_mx {
-            facts.push(match query::zone_of_primary(view, record)? {
-                Some(zone) if zone.moved_to.is_empty() => Fine.says(IN_DNS),
-                Some(_) => Lacking.says("No longer the first MX"),
-                // That is normal behind a filtering service.
-                None => Unknown.says("Not the first MX in the DNS"),
-            });
-        }
+        facts.extend(listing.map(|listing| match listing {
+            ServerListing::First => Fine.says(IN_DNS),
+            ServerListing::BehindAnother => Unknown.says("Not the first MX in the DNS"),
+            ServerListing::Replaced => Lacking.says("No longer the first MX"),
+            ServerListing::BehindNodes => Lacking.says("Not listed before our hosts"),
+            ServerListing::Missing => Lacking.says(NOT_IN_DNS),
+        }));
         facts.push(match query::reach(view, &record.name)? {
             None => Unknown.says("Not checked yet"),
             Some(reach) if reach.down.is_none() => Fine.says(reached(reach.at, now)),
@@ -170,7 +172,7 @@ fn our_hosts(
 ) -> Result<Vec<MxHostTile>, KvError> {
     use FactMark::{Fine, Lacking, Unknown};
     let members = query::members(view)?;
-    let (live, ports) = (cluster.service().live, cluster.ports_reached());
+    let (service, ports) = (cluster.service(), cluster.ports_reached());
     let is_checked = *mx != MxCoverage::default();
     let mut hosts = if is_checked {
         [&mx.listed[..], &mx.missing].concat()
@@ -185,14 +187,15 @@ fn our_hosts(
         let dns = match (is_checked, mx.listed.contains(host)) {
             (false, _) => Unknown.says("DNS not checked yet"),
             (true, true) => Fine.says(IN_DNS),
-            (true, false) => Lacking.says("Missing from the DNS"),
+            (true, false) => Lacking.says(NOT_IN_DNS),
         };
-        let port = match node.and_then(|it| ports.get(&it.id)) {
-            _ if live.as_ref().is_some_and(|it| !it.contains(host)) => {
-                Lacking.says("Not accepting mail now")
-            }
-            Some(at) => Fine.says(reached(*at, now)),
-            None => Unknown.says("No check from outside yet"),
+        let reached_at = node.and_then(|it| ports.get(&it.id));
+        let is_this_node = is_host_of(cluster.me(), host);
+        let port = match (HostService::judge(&service, host, is_this_node), reached_at) {
+            (HostService::Closed, _) => Lacking.says("Not accepting mail now"),
+            (HostService::Unknown, _) => Unknown.says("State not known here"),
+            (HostService::Open, Some(at)) => Fine.says(reached(*at, now)),
+            (HostService::Open, None) => Unknown.says("No check from outside yet"),
         };
         MxHostTile {
             name: to_unicode(host).into_owned(),

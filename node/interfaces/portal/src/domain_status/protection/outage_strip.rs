@@ -7,6 +7,7 @@ use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead, OUTAGES_KEPT, Outage};
 use holdfast_mail::Timestamp;
 use holdfast_mail::readable::span_in_words;
+use holdfast_operations::domains::state::outages;
 
 use crate::web::filters;
 use crate::web::time::date;
@@ -66,7 +67,7 @@ impl OutageStrip {
         record: &DomainRecord,
         now: Timestamp,
     ) -> Result<Self, KvError> {
-        let outages = query::outages(view, &record.name)?;
+        let outages = outages::listed(view, record)?;
         let open = query::not_deleted(view, &record.name)?;
         Ok(Self::new(&outages, record.created_at, open, now))
     }

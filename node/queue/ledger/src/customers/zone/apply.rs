@@ -35,6 +35,8 @@ pub(crate) fn record(tx: &mut Tx<'_>, checks: &[ZoneCheck]) -> Result<Reply, KvE
                     fix: shortened(&zone.fix),
                     moved_to: shortened(&zone.moved_to),
                     relay_denial: shortened(&zone.relay_denial),
+                    host_fault: shortened(&zone.host_fault),
+                    host_fix: shortened(&zone.host_fix),
                     ..zone.clone()
                 };
                 if let Some(event) = change_of_first_mx(tx.kv, &check.domain, &old, &zone)? {

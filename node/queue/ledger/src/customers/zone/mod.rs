@@ -10,7 +10,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::{Undecodable, wire};
 
-pub use proto::Zone;
+pub use proto::{ServerPlace, Zone};
 
 /// The result of reading a domain's DNS.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,6 +7,8 @@
 //! No interface decides a colour, a problem, or which MX records are missing (`../mx_coverage.rs`).
 
 pub mod backlog;
+mod mx_hosts;
+pub mod outages;
 mod preparation;
 mod problem;
 mod queue;
@@ -37,6 +39,7 @@ use super::setup::restored;
 use super::{explain, moved};
 use crate::mail_search::Tally;
 use backlog::{COUNTED_MAX, Expiring};
+pub use mx_hosts::{HostService, ServerListing};
 pub(crate) use problem::addresses_wait;
 pub use problem::{Audience, Colour, Kind, Problem};
 
@@ -145,6 +148,9 @@ impl<'a> States<'a> {
                     self.members = query::members(view)?;
                 }
                 state.mx = MxCoverage::read(view, domain, &self.members, &zone.nodes)?;
+                if let Some(kind) = mx_hosts::problem(view, &record, zone)? {
+                    state.add(None, kind);
+                }
             }
             let denial = relay_denial::problem(view, &record, checked.as_ref())?;
             let mut zone = self.zone(checked)?.or(denial.filter(|_| is_delivered));
@@ -264,7 +270,9 @@ impl<'a> States<'a> {
         let Some(live) = &self.service.live else {
             return unchecked(None, "this server has just started");
         };
-        if zone.nodes.iter().any(|node| live.contains(node)) {
+        // A node that is cut off cannot tell whether the others accept mail.
+        let is_cut_off = self.service.obstacle == Some(Obstacle::NoQuorum);
+        if is_cut_off || zone.nodes.iter().any(|node| live.contains(node)) {
             return Ok(None);
         }
         let why = format!(
@@ -415,6 +423,15 @@ impl DomainState {
 
     pub fn is_full(&self) -> bool {
         self.has(|kind| matches!(kind, Kind::Full { .. }))
+    }
+
+    /// Whether new mail would not be queued: it is not accepted, or the MX records list no node.
+    pub fn gets_no_mail(&self) -> bool {
+        self.has(|kind| match kind {
+            Kind::NotAccepting(_) | Kind::Cancelled(_) | Kind::Suspended => true,
+            Kind::Unprotected { .. } => self.mx.listed.is_empty(),
+            _ => false,
+        })
     }
 
     /// Since when the primary is down, and why.

@@ -100,6 +100,11 @@ pub enum Kind {
         /// Below feature level 11, mail still goes to the primary.
         keeps_mail: bool,
     },
+    /// Senders find a node, but not each MX host, or not in the right order.
+    DnsFault {
+        why: String,
+        fix: String,
+    },
     Paused {
         until: Timestamp,
     },
@@ -177,7 +182,7 @@ pub enum Kind {
 
 impl Kind {
     /// The words of all problems, the gravest first. Programs use them.
-    pub const WORDS: [(&'static str, Colour); 33] = [
+    pub const WORDS: [(&'static str, Colour); 34] = [
         ("not_accepting", Colour::Red),
         ("unproven", Colour::Red),
         ("cancelled", Colour::Red),
@@ -210,6 +215,7 @@ impl Kind {
         ("issuer_failed", Colour::Yellow),
         ("issuer_unused", Colour::Yellow),
         ("list_outdated", Colour::Yellow),
+        ("dns_fault", Colour::Yellow),
         ("unchecked", Colour::Grey),
     ];
 
@@ -248,7 +254,8 @@ impl Kind {
             Self::IssuerFailed { .. } => 29,
             Self::IssuerUnused => 30,
             Self::ListOutdated { .. } => 31,
-            Self::Unchecked { .. } | Self::PrimaryUnchecked => 32,
+            Self::DnsFault { .. } => 32,
+            Self::Unchecked { .. } | Self::PrimaryUnchecked => 33,
         }
     }
 
@@ -273,6 +280,7 @@ impl Kind {
     pub fn what_for_customers(&self, now: Timestamp) -> Sentence {
         match self {
             Self::Unprotected { why, .. } => unprotected(&finding_for_customers(why)).into(),
+            Self::DnsFault { why, .. } => dns_fault(&finding_for_customers(why)).into(),
             _ => self.what(now),
         }
     }
@@ -292,6 +300,10 @@ impl Kind {
     pub fn summary(&self, now: Timestamp) -> Sentence {
         let messages = |number: &u64| count(*number, "message");
         let text = match self {
+            Self::NotAccepting(Obstacle::NoQuorum) => {
+                "This backup server reaches too few of the others, so it accepts no new mail, and what it shows may be out \
+                 of date. Senders try the others, or try again later.".to_owned()
+            }
             Self::NotAccepting(why) => {
                 format!("No new mail is accepted, because {why}. Senders try again.")
             }
@@ -329,6 +341,7 @@ return Sentence::from("The domain is cancelled, and accepts no new mail. What is
                 "Single sign-on was not used for five months. Google deletes an unused client after six.".to_owned()
             }
             Self::Unprotected { why, .. } => unprotected(why),
+            Self::DnsFault { why, .. } => dns_fault(why),
             Self::Full { for_good: true } => {
                 "The quota is full, so new mail bounces to its senders.".to_owned()
             }
@@ -412,7 +425,7 @@ return Sentence::from("The domain is cancelled, and accepts no new mail. What is
             (operator, "In the overview, deliver it again or dismiss it")
         };
         let (operator, customer) = match self {
-            Self::Unprotected { fix, .. } => {
+            Self::Unprotected { fix, .. } | Self::DnsFault { fix, .. } => {
                 return advice(&match audience {
                     Audience::Operator => for_operators(fix, domain),
                     Audience::Customer => finding_for_customers(fix),
@@ -556,6 +569,10 @@ return Sentence::from("The domain is cancelled, and accepts no new mail. What is
 
 fn unprotected(why: &str) -> String {
     format!("The domain is not protected: {why}.")
+}
+
+fn dns_fault(why: &str) -> String {
+    format!("The DNS records have a fault: {why}.")
 }
 
 pub(crate) fn addresses_wait(people: u64) -> String {

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use holdfast_fixtures::ledger::{Counting, TestState, domain};
 use holdfast_ledger::{
     AttemptResult, AttemptStatus, ClientInfo, Command, Disposal, PolicyChange, Primary, Reply,
-    Route, level,
+    Route, ServerPlace, Zone, ZoneCheck, level,
 };
 use holdfast_mail::answer::names_unknown_mailbox;
 use holdfast_mail::{
@@ -79,6 +79,120 @@ fn a_domain_is_green_only_while_its_zone_is_known_to_name_a_node() {
     is(&ledger, "grey: unchecked");
 }
 
+fn record_zone(ledger: &mut TestState, zone: Zone) {
+    ledger.pass(MINUTE);
+    let checks = vec![ZoneCheck {
+        domain: domain(NAME),
+        zone: Ok(zone),
+        members: 0,
+    }];
+    ledger.enter(Command::RecordZones { checks });
+}
+
+fn record_of(ledger: &TestState) -> query::DomainRecord {
+    query::domain(&ledger.kv, &domain(NAME)).unwrap().unwrap()
+}
+
+#[test]
+fn a_server_that_was_the_first_mx_counts_as_listed_only_while_it_is() {
+    use {ServerListing as Listing, ServerPlace as Place};
+    let mut ledger = protected();
+    let record = record_of(&ledger);
+    let zone = |place: Place| Zone {
+        nodes: vec!["n1.example".to_owned()],
+        first_primary: record.primary.host.clone(),
+        server_place: place.into(),
+        ..Zone::default()
+    };
+    for (place, listing, expected) in [
+        (Place::BeforeNodes, Some(Listing::First), "green:"),
+        // The last check was before the upgrade.
+        (Place::Unspecified, None, "green:"),
+        (
+            Place::NotBeforeNodes,
+            Some(Listing::BehindNodes),
+            "yellow: dns_fault",
+        ),
+        (Place::Missing, Some(Listing::Missing), "yellow: dns_fault"),
+    ] {
+        record_zone(&mut ledger, zone(place));
+        assert_eq!(Listing::read(&ledger.kv, &record), Ok(listing));
+        is(&ledger, expected);
+    }
+    be_first_mx(&mut ledger);
+    is(&ledger, "green:");
+    let broken = Zone {
+        host_fault: "the MX host old.example has no address".to_owned(),
+        ..zone(Place::Missing)
+    };
+    record_zone(&mut ledger, broken);
+    is(&ledger, "yellow: dns_fault");
+}
+
+#[test]
+fn a_server_that_does_not_answer_before_its_domain_is_protected_has_no_outage_without_mail() {
+    let new = || {
+        let mut ledger = TestState::at_level(level::NEWEST);
+        ledger.add(NAME);
+        ledger.observe(NAME, false);
+        let fault = "no MX record names a node".to_owned();
+        record_zone(
+            &mut ledger,
+            Zone {
+                fault,
+                ..Zone::default()
+            },
+        );
+        ledger
+    };
+    let shown = |ledger: &TestState| {
+        let record = record_of(ledger);
+        let listed = outages::listed(&ledger.kv, &record).unwrap();
+        (
+            listed.len(),
+            outages::awaits_server(&ledger.kv, &record).unwrap(),
+        )
+    };
+    let mut ledger = new();
+    assert_eq!(shown(&ledger), (0, true));
+    ledger.observe(NAME, true);
+    ledger.pass(DAY);
+    ledger.read_zone(NAME, Ok(""));
+    assert_eq!(shown(&ledger), (0, false));
+    ledger.observe(NAME, false);
+    assert_eq!(shown(&ledger), (1, false));
+
+    let mut with_mail = new();
+    with_mail.accept(NAME);
+    assert_eq!(shown(&with_mail), (1, false));
+    let mut protected_meanwhile = new();
+    protected_meanwhile.read_zone(NAME, Ok(""));
+    assert_eq!(shown(&protected_meanwhile), (1, false));
+}
+
+#[test]
+fn a_node_that_is_cut_off_speaks_only_for_itself() {
+    let service = |obstacle| Service {
+        obstacle,
+        live: Some(Arc::new(["n1.example".to_owned()].into())),
+        ..Service::default()
+    };
+    let seen_from_n1 = |service: Service| {
+        [("n1.example", true), ("n2.example", false)]
+            .map(|(host, is_this_node)| HostService::judge(&service, host, is_this_node))
+    };
+    use HostService::{Closed, Open, Unknown};
+    assert_eq!(seen_from_n1(service(None)), [Open, Closed]);
+    assert_eq!(
+        seen_from_n1(service(Some(Obstacle::NoRoom))),
+        [Closed, Closed]
+    );
+    assert_eq!(
+        seen_from_n1(service(Some(Obstacle::NoQuorum))),
+        [Closed, Unknown]
+    );
+}
+
 #[test]
 fn a_new_domain_primary_or_route_is_not_green_before_the_primary_has_answered() {
     let mut ledger = TestState::at_level(level::NEWEST);
@@ -135,6 +249,11 @@ fn no_domain_is_green_while_the_cluster_or_its_nodes_take_no_mail() {
         (
             Some(Obstacle::NoQuorum),
             live("n1.example"),
+            "red: not_accepting",
+        ),
+        (
+            Some(Obstacle::NoQuorum),
+            live("n2.example"),
             "red: not_accepting",
         ),
         (
@@ -419,7 +538,10 @@ fn customers_are_not_sent_to_a_command_line() {
         fix(Audience::Operator),
         "Add the lines of `holdfast domain dns example.org`."
     );
-    assert_eq!(fix(Audience::Customer), "Add the records on the page DNS.");
+    assert_eq!(
+        fix(Audience::Customer),
+        "Add the records from the DNS page."
+    );
 }
 
 #[test]
