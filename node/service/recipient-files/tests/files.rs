@@ -143,10 +143,11 @@ fn exports_say_whose_the_addresses_are() {
                             .iter()
                             .fold(format!("{kind} {name}"), |line, it| line + " " + it)
                     });
-                    let incomplete = people
-                        .incomplete
-                        .into_iter()
-                        .map(|it| format!("incomplete {it}"));
+                    let incomplete = people.incomplete.into_iter().flat_map(|(fact, names)| {
+                        names
+                            .into_iter()
+                            .map(move |it| format!("incomplete {it} {fact:?}"))
+                    });
                     persons.chain(aliases).chain(incomplete).collect()
                 }
                 Err(why) => vec![format!("refuses {why}")],

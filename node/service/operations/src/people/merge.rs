@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::customers::inbox::CATCH_ALL;
-use holdfast_recipient_files::people::People;
+use holdfast_recipient_files::people::{People, UnusableFact};
 
 use super::identity::Directory;
 use super::roster::{Access, Roster, private_digest};
@@ -52,7 +52,10 @@ impl Import {
             person.name = person.name.as_deref().map(display_name);
             match person.private.take().map(|it| domains.private(&it)) {
                 Some(Ok(address)) => person.private = Some(address),
-                Some(Err(_)) => _ = people.incomplete.insert(mailbox.clone()),
+                Some(Err(_)) => {
+                    let names = people.incomplete.entry(UnusableFact::PrivateAddress);
+                    names.or_default().insert(mailbox.clone());
+                }
                 None => {}
             }
         }

@@ -9,6 +9,7 @@ use super::identity::Directory;
 use super::merge::{Import, Origin};
 use super::roster::{Access, Lineage};
 use super::typed::Domains;
+use super::upload::unusable_facts;
 use super::{GroupForm, PersonForm, Roster};
 
 const STAFF: &str = "Email,Private,Aliases,Groups\nann@@,a@home.example,a.berg@@,sales@@\nben@@,b@home.example,b.lind@@,sales@@\ncy@@,,,";
@@ -70,6 +71,17 @@ fn lines(roster: &Roster) -> Vec<String> {
         words.retain(|it| !it.is_empty());
         words.join(" ")
     }))
+}
+
+#[test]
+fn a_note_names_only_the_fault_that_the_row_has() {
+    assert_eq!(
+        unusable_facts(&import("Email,Private\nann@@,a@home.example\ncy@@,ann@@")),
+        [
+            "A private address is left out unless it is a single address outside your domains. Check the private \
+          address of cy."
+        ]
+    );
 }
 
 #[test]

@@ -12,6 +12,7 @@ use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::some_of;
 use holdfast_recipient_files::EVERYONE;
+use holdfast_recipient_files::people::UnusableFact;
 
 use super::Editor;
 use super::identity::{Directory, NameChange};
@@ -277,19 +278,16 @@ fn notes(view: &dyn KvRead, draft: &Draft, import: &Import) -> Result<Vec<String
     let strangers = BTreeSet::from_iter(strangers.cloned());
     let lists = [
         (
-            "Left out are members and groups without an address of yours, aliases that are another's mailbox, private addresses that are not one outside address, and expiry dates that are not written like 2027-12-31. Look at the rows of",
-            &import.people.incomplete,
-        ),
-        (
-            "Left out are names that an inbox cannot have, and addresses in domains whose inboxes are off:",
+            "These names are left out, because an inbox cannot have them, or their domain has no inboxes:",
             &import.unusable,
         ),
         (
-            "Left out are members of groups who have no row of their own:",
+            "These members of groups are left out, because they have no row of their own:",
             &strangers,
         ),
     ];
-    let mut notes = Vec::from_iter(
+    let mut notes = unusable_facts(import);
+    notes.extend(
         lists
             .iter()
             .filter(|(_, names)| !names.is_empty())
@@ -318,6 +316,34 @@ fn notes(view: &dyn KvRead, draft: &Draft, import: &Import) -> Result<Vec<String
             .map(|(_, text)| text.to_owned()),
     );
     Ok(notes)
+}
+
+/// One note for each kind of fact that the file has, and that cannot be used.
+pub(super) fn unusable_facts(import: &Import) -> Vec<String> {
+    let note =
+        |(fact, names): (&UnusableFact, _)| format!("{} {}.", left_out_text(*fact), named(names));
+    import.people.incomplete.iter().map(note).collect()
+}
+
+/// The beginning of a sentence that ends with the names of the rows.
+fn left_out_text(fact: UnusableFact) -> &'static str {
+    match fact {
+        UnusableFact::Member => {
+            "A member is left out if it has no address in your domains. Check the members of"
+        }
+        UnusableFact::Group => {
+            "A group is left out if it has no address in your domains. Check the groups of"
+        }
+        UnusableFact::Alias => {
+            "An alias is left out if it is another person's mailbox. Check the aliases of"
+        }
+        UnusableFact::PrivateAddress => {
+            "A private address is left out unless it is a single address outside your domains. Check the private address of"
+        }
+        UnusableFact::Expiry => {
+            "An expiry date is left out unless it is written like 2027-12-31. Check the date of"
+        }
+    }
 }
 
 fn named(names: &BTreeSet<String>) -> String {

@@ -33,8 +33,21 @@ pub struct People {
     pub aliases: BTreeMap<String, BTreeSet<String>>,
     /// The keys of `aliases` that are addresses of groups.
     pub groups: BTreeSet<String>,
-    /// The names with a member, a group, a private address or an expiry date that cannot be used.
-    pub incomplete: BTreeSet<String>,
+    /// The names with a fact that cannot be used, by the kind of that fact.
+    pub incomplete: BTreeMap<UnusableFact, BTreeSet<String>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum UnusableFact {
+    /// A group's member has no address of the customer.
+    Member,
+    /// A person's group has no address of the customer.
+    Group,
+    /// The alias is another's mailbox.
+    Alias,
+    /// It is not exactly one address outside the customer's domains.
+    PrivateAddress,
+    Expiry,
 }
 
 /// `None`: the file does not have this fact.
@@ -50,6 +63,13 @@ pub struct Person {
 }
 
 impl People {
+    pub fn note_unusable(&mut self, fact: UnusableFact, name: &str) {
+        self.incomplete
+            .entry(fact)
+            .or_default()
+            .insert(name.to_owned());
+    }
+
     pub fn disable_expired(&mut self, now: Timestamp) {
         for person in self.persons.values_mut() {
             if person.expires_ms.is_some_and(|at| at <= now.0) {
@@ -62,7 +82,8 @@ impl People {
     /// The list is too long to be sent to a node.
     pub fn check_size(&self) -> Result<(), Unusable> {
         let members: usize = self.aliases.values().map(|it| it.len().max(1)).sum();
-        let others = self.groups.len().max(self.incomplete.len());
+        let incomplete = self.incomplete.values().map(BTreeSet::len).sum();
+        let others = self.groups.len().max(incomplete);
         if others.max(self.persons.len() + members) > ENTRIES_MAX {
             return Err(Unusable::TooManyPeople);
         }

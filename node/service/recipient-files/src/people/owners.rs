@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_mail::{Address, Domain};
 
 use super::field::{Field, Rank};
-use super::{ENTRIES_MAX, Entry, People, Person};
+use super::{ENTRIES_MAX, Entry, People, Person, UnusableFact};
 use crate::{Unusable, addresses};
 
 /// Steps from groups to their members, with those of groups in groups.
@@ -88,8 +88,11 @@ impl Customer<'_> {
                     .iter()
                     .flat_map(|it| private_texts(it))
                     .any(|it| it.contains('@'));
-            if has_unusable_private || entries.iter().any(|it| it.has_unreadable_expiry()) {
-                people.incomplete.insert(name.clone());
+            if has_unusable_private {
+                people.note_unusable(UnusableFact::PrivateAddress, name);
+            }
+            if entries.iter().any(|it| it.has_unreadable_expiry()) {
+                people.note_unusable(UnusableFact::Expiry, name);
             }
             people.persons.insert(name.clone(), person);
         }
@@ -155,7 +158,6 @@ impl Customer<'_> {
                     .flat_map(|it| it.split(';'))
                     .filter(|it| !it.trim().is_empty())
             };
-            let mut is_incomplete = false;
             // In a directory, further values of `mail` are aliases.
             let has_key = entry.has(Field::Key);
             let further = entry.values(Field::Mailbox(Rank::Mail)).filter(|_| has_key);
@@ -165,26 +167,27 @@ impl Customer<'_> {
                 .flat_map(|it| self.names(it))
             {
                 if alias != *name && active.contains(&alias) {
-                    is_incomplete = true;
+                    people.note_unusable(UnusableFact::Alias, name);
                 } else {
                     add(&alias, name);
                 }
             }
             for members in parts(Field::Members).map(resolve) {
-                is_incomplete |= members.is_empty();
+                if members.is_empty() {
+                    people.note_unusable(UnusableFact::Member, name);
+                }
                 members.iter().for_each(|member| add(name, member));
             }
             for text in parts(Field::Groups) {
                 let groups = resolve(text);
                 // Most groups of a directory have no address.
-                is_incomplete |= groups.is_empty() && !has_key;
+                if groups.is_empty() && !has_key {
+                    people.note_unusable(UnusableFact::Group, name);
+                }
                 groups.iter().for_each(|group| add(group, name));
                 people.groups.extend(groups);
             }
             people.groups.extend(entry.is_group().then(|| name.clone()));
-            people
-                .incomplete
-                .extend(is_incomplete.then(|| name.clone()));
         }
         for group in &people.groups {
             targets.entry(group.clone()).or_default();
