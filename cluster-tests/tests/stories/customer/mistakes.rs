@@ -1,7 +1,7 @@
 //! A customer's mistakes in the portal and in the API cost no mail.
 
 use holdfast_cluster_tests::harness::Sandbox;
-use holdfast_cluster_tests::story::{Browser, Mailbox, Secure, offer, pass, send};
+use holdfast_cluster_tests::story::{Browser, Mailbox, Page, Secure, offer, pass, send};
 use serde_json::{Value, json};
 
 use super::portal::{Api, LAPTOP, PHONE, write};
@@ -239,5 +239,51 @@ fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
         page.press("Confirm the removal of 29 names");
         page.expect("Confirmed.");
         assert_eq!(answer("name7@example.test"), 451);
+
+        let page = browser.open(PHONE, true);
+        sign_in(&page, &at);
+        page.go(&format!("{at}/d/{DOMAIN}/recipients"));
+        a_list_takes_or_loses_effect_only_after_a_question(&page, &api, || answer(FORMER));
     });
+}
+
+/// The list has only `name0`. `unlisted` gives the reply of port 25 for another name.
+fn a_list_takes_or_loses_effect_only_after_a_question(
+    page: &Page<'_>,
+    api: &Api,
+    unlisted: impl Fn() -> u16,
+) {
+    let change = |field: &str, names: &str, expected: &str| {
+        page.fill(&format!("textarea[name={field}]"), names);
+        page.press("Change");
+        page.expect(expected);
+    };
+    change("remove", "name0", "the list no longer has an effect");
+    assert_eq!(unlisted(), 451);
+    page.press("Change the list");
+    page.expect("The list has no effect: it is empty");
+    page.click("input[name=unlisted][value=reject]");
+    page.press("Save this choice");
+    page.expect("Saved, but the list has no effect yet");
+    assert_eq!(unlisted(), 250);
+
+    change("add", "name0", "With this change the list takes effect");
+    page.expect("who is not listed is rejected with 550");
+    page.look("recipients-closing", [LAPTOP, PHONE]);
+    page.press("Change the list");
+    page.expect("1 name listed");
+    assert_eq!(unlisted(), 550);
+
+    change("add", "*", "the list no longer has an effect");
+    page.press("Change the list");
+    page.expect("The list has no effect: it has the entry *");
+    page.look("recipients-wildcard", [LAPTOP, PHONE]);
+    assert_eq!(unlisted(), 250);
+
+    // An old preview does not remove a name that it has not shown.
+    page.click("input[name=replace]");
+    change("add", "ann", "1 name to add, 2 names to remove");
+    api.post("/recipients", &json!({"add": ["late"]}));
+    page.press("Change the list");
+    page.expect("1 name to add, 3 names to remove");
 }

@@ -170,6 +170,11 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         page.click(".folded a[href$='/recipients']");
         page.expect("Recipient validation");
         page.fill("textarea[name=add]", "joe\nann@example.test\n");
+        page.fill("textarea[name=remove]", "two words");
+        page.press("Change");
+        page.expect("under Remove, \"two words\" is neither a name");
+        assert!(page.read("textarea[name=add]").contains("ann@example.test"));
+        page.fill("textarea[name=remove]", "");
         page.press("Change");
         page.expect("2 names listed");
         page.expect("The list has no effect yet");
@@ -179,7 +184,7 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         assert_eq!(send("missing@example.test"), 451);
         page.click("input[name=unlisted][value=reject]");
         page.press("Save this choice");
-        page.expect("unlisted recipients is now rejected");
+        page.expect("who is not listed is rejected with 550");
         page.picture("7-recipients");
         assert_eq!(send("missing@example.test"), 550);
         assert_eq!(send(JOE), 250);
@@ -195,6 +200,9 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         page.press("Change the list");
         page.expect("3 names listed");
         assert_eq!(send("eve@example.test"), 250);
+        page.fill("textarea[name=add]", "fay@other.test");
+        page.press("Change");
+        page.expect("the text that you entered has no name or address of example.test");
 
         page.go(&format!("{at}/d/{DOMAIN}/settings"));
         page.click("select[name=hold] option[value='2592000000']");

@@ -247,7 +247,7 @@ fn a_second_domain_gets_an_export_of_users(company: &mut Company, page: &Page<'_
     assert_eq!(company.answer_to("info@shop.test"), 451);
     page.click("input[name=unlisted][value=reject]");
     page.press("Save this choice");
-    page.expect("unlisted recipients is now rejected");
+    page.expect("who is not listed is rejected with 550");
     assert_eq!(company.answer_to("info@shop.test"), 550);
 
     let search = format!(

@@ -40,6 +40,8 @@ pub struct Uploaded {
     pub domain: String,
     /// A file with more names is an error, so that the node never receives millions of them.
     pub names_max: usize,
+    /// The input was typed or pasted, so an error must not call it a file.
+    pub is_typed: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -53,11 +55,22 @@ reads!(Uploaded, "uploaded", RecipientList);
 
 impl Uploaded {
     fn read(&self, file: &[u8], domain: &Domain) -> Result<RecipientList, String> {
-        let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
+        let found = holdfast_recipient_files::read(file, domain).map_err(|why| self.word(&why))?;
         Ok(RecipientList {
             left_out: found.left_out.sentences().collect(),
             names: limit_names(found.names, self.names_max)?,
         })
+    }
+
+    fn word(&self, why: &Unusable) -> String {
+        match why {
+            Unusable::NoRecipient { domain, left_out } if self.is_typed => {
+                let first = format!("the text that you entered has no name or address of {domain}");
+                let all = [first].into_iter().chain(left_out.sentences());
+                Vec::from_iter(all).join("; ")
+            }
+            other => other.to_string(),
+        }
     }
 }
 

@@ -44,6 +44,7 @@ pub(crate) fn reply(changed: Changed) -> wire::RecipientsSetReply {
         kept: changed.kept,
         lost: changed.lost,
         confirmed: changed.confirmed,
+        now_in_force: changed.new_rule.map(|rule| rule.list.is_in_force()),
     }
 }
 

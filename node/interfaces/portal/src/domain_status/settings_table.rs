@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use holdfast_ledger::customers::inbox::Reading;
-use holdfast_ledger::query::{self, Counts};
+use holdfast_ledger::query::{self, Counts, OpenList};
 use holdfast_ledger::{Filter, KvError, KvRead, Policy, Probation, kept_for};
 use holdfast_mail::Domain;
+use holdfast_transport::primary::recipient_rule::{CalloutRule, ListRule, RecipientRule};
 
 use crate::page::{bytes, count, grouped, span_in_words};
 
@@ -19,12 +20,8 @@ pub(crate) struct SettingRow {
 
 pub(crate) fn read(view: &dyn KvRead, domain: &Domain) -> Result<Vec<SettingRow>, KvError> {
     let policy = query::policy(view, domain)?;
-    let has_list = policy.listed_only && !query::recipients(view, domain, None, 1)?.is_empty();
-    let recipients = match (policy.verify, has_list) {
-        (true, _) => "By asking the mail server",
-        (false, true) => "By a list of addresses",
-        (false, false) => "Off: every address is accepted",
-    };
+    let now = query::now(view)?.max(holdfast_cluster::now());
+    let recipients = validation_text(RecipientRule::read(view, domain, &policy, now)?);
     let lifetime = policy
         .lifetime
         .map_or_else(|| "No limit".to_owned(), span_in_words);
@@ -61,6 +58,19 @@ pub(crate) fn read(view: &dyn KvRead, domain: &Domain) -> Result<Vec<SettingRow>
         path,
     };
     Ok(rows.map(row).into())
+}
+
+fn validation_text(rule: RecipientRule) -> &'static str {
+    match (rule.list, rule.callouts) {
+        (_, CalloutRule::Verify) => "By asking the mail server",
+        (ListRule::InForce(_), _) => "By a list of addresses",
+        (_, CalloutRule::VerifyCatchAll) => "Off: the mail server accepts every address",
+        (_, CalloutRule::VerifyStopped) => "Off until delivery resumes",
+        (ListRule::Open(OpenList::Empty), _) => "Off: the list is empty",
+        (ListRule::Open(OpenList::Wildcard), _) => "Off: the list has the entry *",
+        (ListRule::Open(OpenList::LostWildcard), _) => "Off until the removal of * is confirmed",
+        (ListRule::Off, _) => "Off: every address is accepted in an outage",
+    }
 }
 
 /// `41 MB of 1.0 GB, 97 of 100 messages`, or only the limits if nothing is stored.

@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::{Command, KvError, KvRead, Policy, Probation, query, verification_counts};
+use holdfast_ledger::{Command, KvError, KvRead, Policy, query, verification_counts};
 use holdfast_mail::address::LOCAL_PART_BYTES_MAX;
 use holdfast_mail::answer::{MailboxState, Subject, names_unknown_mailbox};
 use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
 use holdfast_smtp::client::{RcptStatus, RecipientResult};
+use holdfast_transport::primary::recipient_rule::RefusalWait;
 
 /// How long a primary has to get its mailboxes after an outage, a pause or a change of the primary.
 const RESTORE_TIME: Duration = Duration::from_secs(24 * 3600);
@@ -133,10 +134,9 @@ impl CalloutCase<'_> {
             was_known,
             self.now,
         );
-        let wants_early_bounces =
-            !policy.defer_unlisted || policy.probation == Probation::For(Duration::ZERO);
         let counts = is_past_probation
-            && (wants_early_bounces || self.now.since(self.returned_at(policy)?) >= RESTORE_TIME);
+            && (RefusalWait::from_policy(policy) != RefusalWait::Day
+                || self.now.since(self.returned_at(policy)?) >= RESTORE_TIME);
         Ok(if counts || mutant("first-no-counts") {
             CalloutResult::Unknown
         } else {

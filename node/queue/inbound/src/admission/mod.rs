@@ -5,8 +5,8 @@
 //! 2. Only the primary says that a recipient does not exist. A list can be outdated, so an unlisted name gets 451.
 //! 3. A node that accepts mail while the primary answers asks it first, because a later refusal would cause a bounce.
 //!
-//! This file only decides. A [`RecipientSurroundings`] reads the state, probes and asks. `callout.rs` says what the
-//! primary's replies mean.
+//! This file only decides, by the domain's [`RecipientRule`]. A [`RecipientSurroundings`] reads the state, probes and
+//! asks. `callout.rs` says what the primary's replies mean.
 
 pub mod callout;
 
@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use holdfast_ledger::customers::notice::EventKind;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
-use holdfast_ledger::{CachedAnswer, KvError, KvRead, Policy, RecipientStatus, WhileUp, query};
-use holdfast_mail::checkup::Leaves;
+use holdfast_ledger::{CachedAnswer, KvError, KvRead, Policy, RecipientStatus, query};
 use holdfast_mail::{Domain, Timestamp, Unreached, mutant};
-use holdfast_transport::primary::{better_host, health};
+use holdfast_transport::primary::better_host;
+use holdfast_transport::primary::recipient_rule::{CalloutRule, RecipientRule};
 
 use callout::CalloutResult;
 
@@ -84,6 +84,7 @@ enum Listing {
 /// What the state says about a recipient.
 struct RecipientFacts {
     policy: Policy,
+    rule: RecipientRule,
     listing: Listing,
 }
 
@@ -104,13 +105,12 @@ pub async fn decide(
     }
     let facts = around.read(|view| RecipientFacts::read(view, to))?;
     if facts.listing == Listing::Unlisted
-        && (!around.read(|view| query::defers_unlisted(view, to.domain, to.now))?
-            || mutant("unlisted-names-are-rejected"))
+        && (facts.rule.list.rejects() || mutant("unlisted-names-are-rejected"))
     {
         return Ok(Err(RecipientRejection::Unlisted { for_good: true }));
     }
     // Verification comes first, so that its cache fills while the primary is up.
-    if facts.policy.verify
+    if facts.rule.callouts.verifies()
         && let Some(rejection) = verify(to, &facts.policy, around).await?
     {
         return Ok(Err(rejection));
@@ -142,16 +142,19 @@ impl NamedRecipient<'_> {
 impl RecipientFacts {
     fn read(view: &dyn KvRead, to: NamedRecipient<'_>) -> Result<Self, KvError> {
         let policy = query::policy(view, to.domain)?;
-        let listing = if !policy.listed_only {
+        let rule = RecipientRule::read(view, to.domain, &policy, to.now)?;
+        let listing = if !rule.list.is_in_force() {
             Listing::NoList
-        } else if !query::takes_mail_for(view, to.domain, to.local)? {
-            Listing::Unlisted
-        } else if query::is_list_in_force(view, to.domain)? {
+        } else if query::takes_mail_for(view, to.domain, to.local)? {
             Listing::Listed
         } else {
-            Listing::NoList
+            Listing::Unlisted
         };
-        Ok(Self { policy, listing })
+        Ok(Self {
+            policy,
+            rule,
+            listing,
+        })
     }
 }
 
@@ -203,15 +206,14 @@ async fn check_unlisted(
     let policy = &facts.policy;
     let is_unlisted = facts.listing == Listing::Unlisted;
     let without_answer = is_unlisted.then_some(RecipientRejection::Unlisted { for_good: false });
-    // A passed session gets the primary's own reply, and the bounce to a sender who has logged in is no backscatter.
-    let needs_no_answer =
-        policy.while_up == WhileUp::Pass || to.is_direct || to.is_postmaster() && !is_bypass;
+    // The bounce to a sender who has logged in is no backscatter.
+    let needs_no_answer = to.is_direct || to.is_postmaster() && !is_bypass;
     // A list may still have a deleted mailbox. Few senders bypass the deferral, so asking for them costs little.
     let is_vouched_for = facts.listing == Listing::Listed && !is_bypass;
-    if is_vouched_for || policy.verify || needs_no_answer && !is_unlisted {
+    if is_vouched_for || needs_no_answer && !is_unlisted {
         return Ok(None);
     }
-    if !around.read(|view| may_ask(view, to.domain, policy))? {
+    if !around.read(|view| may_ask(view, to.domain, facts.rule))? {
         return Ok(without_answer);
     }
     let cached = |name| around.read(|view| query::cached_answer(view, to.domain, name));
@@ -248,11 +250,9 @@ async fn check_unlisted(
     })
 }
 
-/// Whether the primary gets mail now, as far as the cluster knows. During a pause it may lack mailboxes.
-fn may_ask(view: &dyn KvRead, domain: &Domain, policy: &Policy) -> Result<bool, KvError> {
-    Ok(policy.ask_primary
-        && policy.stop.is_none()
-        && health::leaves(policy) == Leaves::Delivered
+/// Whether the rule allows a callout, and the primary is up as far as the cluster knows.
+fn may_ask(view: &dyn KvRead, domain: &Domain, rule: RecipientRule) -> Result<bool, KvError> {
+    Ok(rule.callouts == CalloutRule::WhileUp
         && query::reach(view, domain)?.is_none_or(|reach| reach.down.is_none())
         && !mutant("primary-is-not-asked"))
 }

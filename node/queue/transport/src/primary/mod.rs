@@ -10,6 +10,7 @@
 //! `callout.rs` asks about a recipient, and `outbound.rs` tries whether connections get out at all.
 //! `better_host.rs` says whether senders can deliver to a host before the nodes, and `zone_requests.rs` has a zone checked
 //! whose records have changed.
+//! `recipient_rule.rs` says whether a list or the primary decides about a domain's recipients.
 //! `real_mail/` decides which of a primary's refusals and deferrals are worth an alarm.
 
 pub mod better_host;
@@ -26,6 +27,7 @@ pub mod other_nodes;
 pub mod outbound;
 pub mod own_nodes;
 pub mod real_mail;
+pub mod recipient_rule;
 pub mod relay;
 pub mod reversed;
 pub mod server;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use holdfast_admin_proto::{Recipients as Page, RecipientsSetReply, RecipientsSetRequest};
 use holdfast_mail::Domain;
-use holdfast_operations::domains::recipients::loss_sentence;
+use holdfast_operations::domains::recipients::{loss_sentence, new_rule_sentence};
 use holdfast_recipient_files::{self as files, Difference, FILE_BYTES_MAX, LeftOut, RecipientFile};
 use serde_json::{Value, json};
 use tonic::{Response, Status, Streaming};
@@ -237,6 +237,12 @@ async fn change(
     if !names_change && lines.is_empty() {
         lines.push("The list has no lost names.".to_owned());
     }
+    lines.extend(
+        changed
+            .now_in_force
+            .map(new_rule_sentence)
+            .map(str::to_owned),
+    );
     if asked.dry_run {
         lines.push("Nothing was changed (--dry-run).".to_owned());
     } else if names_change && is_import {
@@ -245,9 +251,7 @@ async fn change(
         // Names may have been on the list, or missing, before. Only the result is certain.
         let emptied = match (asked.clear, added) {
             (false, _) => "",
-            (true, 0) => {
-                "The list was emptied: while it is empty, mail for every recipient is accepted. "
-            }
+            (true, 0) => "The list was emptied. ",
             (true, _) => "The list was emptied first. ",
         };
         let done = format!(

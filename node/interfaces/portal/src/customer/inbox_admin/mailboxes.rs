@@ -29,6 +29,7 @@ pub(super) async fn pasted(
     let job = Uploaded {
         domain: domain.to_string(),
         names_max: INBOXES_MAX,
+        is_typed: true,
     };
     let found = bulk::decode(memory, job, text.to_owned().into())
         .await?

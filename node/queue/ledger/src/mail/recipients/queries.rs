@@ -43,25 +43,50 @@ pub fn takes_mail_for(kv: &dyn KvRead, domain: &Domain, local: &str) -> Result<b
     {
         return Ok(true);
     }
-    if is_taken(EVERYONE)? {
-        return Ok(true);
-    }
-    Ok(recipients(kv, domain, None, 1)?.is_empty())
+    Ok(open_list(kv, domain)?.is_some())
 }
 
-/// Whether the list decides who gets mail. A host has the list of its parent domain.
-pub fn is_list_in_force(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+/// Why a list accepts every name, even if it is turned on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenList {
+    Empty,
+    /// It has the entry `*`.
+    Wildcard,
+    /// The entry `*` is among its lost names.
+    LostWildcard,
+}
+
+impl OpenList {
+    /// `None`: the list accepts only the names that it has.
+    pub fn of(is_empty: bool, has_wildcard: bool, has_lost_wildcard: bool) -> Option<Self> {
+        if is_empty {
+            Some(Self::Empty)
+        } else if has_wildcard {
+            Some(Self::Wildcard)
+        } else {
+            has_lost_wildcard.then_some(Self::LostWildcard)
+        }
+    }
+}
+
+/// Why the domain's list accepts every name, if it does. A host has the list of its parent domain.
+pub fn open_list(kv: &dyn KvRead, domain: &Domain) -> Result<Option<OpenList>, KvError> {
     let parent = host::parent_domain(kv, domain)?;
     let domain = parent.as_ref().unwrap_or(domain);
-    Ok(policy(kv, domain)?.listed_only
-        && query::has_named_recipients(kv, domain)?
-        && !is_listed_or_lost(kv, domain, EVERYONE)?)
+    Ok(OpenList::of(
+        recipients(kv, domain, None, 1)?.is_empty(),
+        NameSet::listed(domain).contains(kv, EVERYONE)?,
+        is_lost(kv, domain, EVERYONE)?,
+    ))
 }
 
 /// Whether exactly this name is on the list, or among its lost names. The name must be in lower case.
 pub fn is_listed_or_lost(kv: &dyn KvRead, domain: &Domain, name: &str) -> Result<bool, KvError> {
-    Ok(NameSet::listed(domain).contains(kv, name)?
-        || loss(kv, domain)?.is_some() && NameSet::lost(domain).contains(kv, name)?)
+    Ok(NameSet::listed(domain).contains(kv, name)? || is_lost(kv, domain, name)?)
+}
+
+fn is_lost(kv: &dyn KvRead, domain: &Domain, name: &str) -> Result<bool, KvError> {
+    Ok(loss(kv, domain)?.is_some() && NameSet::lost(domain).contains(kv, name)?)
 }
 
 /// A list has lost most of its names at once. They are accepted until a person confirms the loss.

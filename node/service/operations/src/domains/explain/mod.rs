@@ -1,6 +1,7 @@
 //! What becomes of a domain's mail now, and why, in sentences.
 
 mod demand;
+mod recipients;
 
 use std::time::Duration;
 
@@ -9,11 +10,11 @@ use holdfast_ledger::{
     FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, KvError, KvRead, PickupAcl, Policy, PolicyChange,
     Primary, Probation, SenderCheck, Stop, WhileUp, kept_for,
 };
-use holdfast_mail::checkup::Leaves;
 use holdfast_mail::own_sentences::{down_reason, without_error_numbers};
 use holdfast_mail::readable::{bytes, span, span_in_words};
 use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_transport::primary::real_mail::RealMail;
+use holdfast_transport::primary::recipient_rule::RecipientRule;
 use holdfast_transport::primary::{better_host, health};
 
 use super::recipients::loss_sentence;
@@ -22,6 +23,7 @@ use super::state::quota::is_full;
 pub(crate) use demand::demand_in;
 pub(super) use demand::is_firm;
 pub use demand::{demand, demand_fix};
+pub use recipients::recipient_rule;
 
 /// The word that people type instead of a primary. Mail then goes to the hosts that the domain's MX records name before
 /// the nodes.
@@ -57,7 +59,8 @@ pub fn sentences(
     let domain = &record.name;
     let now = query::now(view)?;
     // The ledger's time stands still without commands, and a session whose node has died sends none.
-    let is_open = |session: &ReceiveSession| now.max(holdfast_cluster::now()) < session.until;
+    let present = now.max(holdfast_cluster::now());
+    let is_open = |session: &ReceiveSession| present < session.until;
     let session = query::receive_session(view, domain)?.filter(is_open);
     let hosts = hosts(view, domain)?;
     let real_mail = RealMail::read(view, domain, now)?;
@@ -74,9 +77,7 @@ pub fn sentences(
         stored: query::quota_used(view, domain)?,
         lost: query::loss(view, domain)?.map_or(0, |loss| loss.names),
         level: query::level(view)?,
-        listed: query::recipients(view, domain, None, 1)?.len(),
-        is_list_partial: query::is_list_partial(view, domain)?,
-        takes_anyone: query::cached_answer(view, domain, "")?.is_some_and(|known| known.takes),
+        recipients: RecipientRule::read(view, domain, &policy, present)?,
         pickup_acl: &query::pickup_acl(view, domain)?,
         refused: query::refused(view, domain, REFUSED_MAX)?.len(),
         session: session.as_ref(),
@@ -176,11 +177,7 @@ struct Facts<'a> {
     level: u32,
     refused: usize,
     pickup_acl: &'a PickupAcl,
-    /// One if the list of recipients has a name, zero if it is empty.
-    listed: usize,
-    is_list_partial: bool,
-    /// The primary is a catch-all.
-    takes_anyone: bool,
+    recipients: RecipientRule,
     /// The open receive session: ATRN, or "Receive mail here" in the portal.
     session: Option<&'a ReceiveSession>,
     /// Whether the primary can be reached. `None`: it was not checked yet.
@@ -226,7 +223,8 @@ fn explain(facts: &Facts<'_>) -> Vec<Sentence> {
         None => arrival(facts).into(),
     };
     let mut says = Vec::from_iter(quota(facts));
-    says.extend([primary(facts), recipients(facts)]);
+    let recipients = recipient_rule(facts.recipients, facts.policy, "the primary", facts.units);
+    says.extend([primary(facts), recipients]);
     says.extend((facts.lost > 0).then(|| loss_sentence(facts.lost)));
     says.extend([
         lifetime(facts),
@@ -314,15 +312,10 @@ fn arrival(facts: &Facts<'_>) -> String {
             format!("A message for {domain} gets 452 now, and its sender tries again; {room}.")
         };
     }
-    let to = if policy.verify && !facts.takes_anyone {
-        format!("a recipient that the primary of {domain} has")
-    } else if !policy.verify && policy.listed_only && facts.listed > 0 {
-        format!("a listed recipient of {domain}")
-    } else {
-        domain.to_string()
-    };
     let reach = facts.reach;
-    if facts.defers_senders && reach.is_some_and(|reach| reach.down.is_none()) {
+    let is_deferred = facts.defers_senders && reach.is_some_and(|reach| reach.down.is_none());
+    let to = recipients::admitted(facts.recipients, &domain, is_deferred);
+    if is_deferred {
         return format!(
             "A message for {to} gets 451 now if the first MX answers at its public address, so that the sender goes there; {room}."
         );
@@ -413,51 +406,6 @@ fn primary(facts: &Facts<'_>) -> String {
         "{state}. It is checked every {}, and every few seconds while mail is queued and it is down. {then}.",
         facts.units.span(policy.probe)
     )
-}
-
-const REFUSED_RECIPIENTS: &str = "A recipient that it does not have gets 550, or 451 for a day after an outage, a pause or a \
-                                  new primary.";
-
-fn recipients(facts: &Facts<'_>) -> String {
-    if facts.policy.verify {
-        let anyone = if facts.takes_anyone {
-            " It accepts invented names too, so mail for any recipient is accepted."
-        } else {
-            ""
-        };
-        let refusals = if facts.policy.defer_unlisted {
-            format!(". {REFUSED_RECIPIENTS}")
-        } else {
-            let time = facts.units.span(facts.policy.no);
-            format!(
-                ", a negative one for {time}. Mail for a recipient that it does not have is rejected with 550."
-            )
-        };
-        return format!(
-            "The primary is asked whether it has a recipient. A positive answer is cached for {}{refusals} While it is \
-             down, mail for the recipients that it had is accepted, and mail for unknown ones gets 451.{anyone}",
-            facts.units.span(facts.policy.yes),
-        );
-    }
-    let policy = facts.policy;
-    let is_rejected = policy.listed_only && facts.listed > 0 && !policy.defer_unlisted;
-    let asks = policy.ask_primary && health::leaves(policy) == Leaves::Delivered && !is_rejected;
-    let rule = match (facts.policy.listed_only, facts.listed) {
-        (false, _) => "Mail for any recipient is accepted.",
-        (true, 0) => "Mail for any recipient is accepted, because the list of recipients is empty.",
-        (true, _) if facts.is_list_partial => {
-            "Mail for a recipient who is not listed gets 451, because the list may be incomplete. Its sender tries again."
-        }
-        (true, _) if facts.policy.defer_unlisted => {
-            "Mail for a recipient who is not listed is deferred with 451. Its sender tries again, until the primary answers."
-        }
-        (true, _) => "Mail for a recipient who is not listed is rejected with 550.",
-    };
-    if asks {
-        format!("{rule} But while the primary answers, it is asked first. {REFUSED_RECIPIENTS}")
-    } else {
-        rule.to_owned()
-    }
 }
 
 fn lifetime(facts: &Facts<'_>) -> String {

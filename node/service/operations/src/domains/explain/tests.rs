@@ -1,5 +1,6 @@
 use holdfast_ledger::level;
 use holdfast_mail::{Network, NodeId};
+use holdfast_transport::primary::recipient_rule::{CalloutRule, ListRule, UnlistedReply};
 
 use super::*;
 
@@ -20,10 +21,11 @@ fn a_new_domain_is_told_of_in_words() {
         level: level::NEWEST,
         refused: 0,
         pickup_acl: &PickupAcl::Anybody,
-        listed: 0,
-        is_list_partial: false,
+        recipients: RecipientRule {
+            list: ListRule::Off,
+            callouts: CalloutRule::WhileUp,
+        },
         defers_senders: false,
-        takes_anyone: false,
         session: None,
         reach: None,
         clock: Timestamp(1_800_000_000_000),
@@ -35,7 +37,7 @@ fn a_new_domain_is_told_of_in_words() {
             "The primary was not checked yet. It is checked every 5m, and every few seconds while mail is queued and it \
              is down. While it is up, new mail is passed on at once.",
             "Mail for any recipient is accepted. But while the primary answers, it is asked first. A recipient that it \
-             does not have gets 550, or 451 for a day after an outage, a pause or a new primary.",
+             does not have gets 550, or 451 for a day after an outage, a pause or a change of the server.",
             "Mail that cannot be delivered is tried again for 5d after it arrived. Then it expires, and bounces \
              unless its sender looks forged.",
             "Mail that ends undelivered is kept for 7d, and can be redelivered. If it has expired in an outage \
@@ -242,10 +244,15 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             level: level::NEWEST,
             refused: 0,
             pickup_acl: &PickupAcl::Anybody,
-            listed: 1,
-            is_list_partial: false,
+            recipients: RecipientRule {
+                list: if policy.listed_only {
+                    ListRule::InForce(UnlistedReply::Rejected)
+                } else {
+                    ListRule::Off
+                },
+                callouts: CalloutRule::WhileUp,
+            },
             defers_senders: policy.while_up == WhileUp::Defer,
-            takes_anyone: false,
             session: None,
             reach: Some(reach),
             // Nothing has happened since the primary was first looked at.

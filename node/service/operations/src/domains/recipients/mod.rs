@@ -6,14 +6,16 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use holdfast_cluster::ProposeError;
 use holdfast_context::Cluster;
+use holdfast_ledger::query::OpenList;
 use holdfast_ledger::{
     Command, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, Refusal,
     is_collapse, is_wipe, query,
 };
 use holdfast_mail::readable::count;
 use holdfast_mail::{Domain, MessageId, Timestamp};
-use holdfast_recipient_files::Difference;
+use holdfast_recipient_files::{Difference, EVERYONE};
 pub use holdfast_recipient_files::{NotARecipient, recipient as parse};
+use holdfast_transport::primary::recipient_rule::RecipientRule;
 use tokio::time::Instant;
 
 use crate::audit::{commit, deadline, done};
@@ -58,9 +60,13 @@ impl Mode {
     }
 }
 
-/// Turns on the list of a customer.
-pub async fn use_list(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
-    let (domain, change) = (domain.clone(), Mode::Listed.change());
+pub async fn set_mode(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+    mode: Mode,
+) -> Result<(), Error> {
+    let (domain, change) = (domain.clone(), mode.change());
     person
         .execute(cluster, Command::SetPolicy { domain, change })
         .await
@@ -122,6 +128,17 @@ pub struct Changed {
     pub lost: u64,
     /// The names of a mass removal that this change confirms. Their mail is no longer accepted.
     pub confirmed: u64,
+    /// The domain's new rule, if the change puts the list in force or ends that.
+    pub new_rule: Option<RecipientRule>,
+}
+
+/// Explains [`Changed::new_rule`] to operators and customers, before or after the change.
+pub fn new_rule_sentence(is_in_force: bool) -> &'static str {
+    if is_in_force {
+        "With this change the list takes effect, so it must have all mailboxes, groups and aliases."
+    } else {
+        "With this change the list no longer has an effect. In an outage, mail for invented addresses is accepted."
+    }
 }
 
 /// Explains [`Changed::lost`] to operators and customers.
@@ -155,14 +172,21 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
     let difference = Difference::between(&listed, &add, &distinct(&change.remove), change.clear);
     let lost = query::lost_names(view, domain, None, usize::MAX)?;
     let found = lost.iter().filter(|name| add.contains(*name)).count();
+    let is_everyone = |names: &[String]| names.iter().any(|name| name == EVERYONE);
+    let had_lost_wildcard = is_everyone(&lost);
+    let removes_wildcard = is_everyone(&difference.removed);
+    let has_wildcard = add.contains(EVERYONE) || listed.contains(EVERYONE) && !removes_wildcard;
     let [listed, removed, lost, found] =
         [listed.len(), difference.removed.len(), lost.len(), found].map(|names| names as u64);
-    let mut lost_after = lost - found;
     let is_replacement = change.clear && !add.is_empty();
-    if is_collapse(listed, removed, lost, found) || is_replacement && is_wipe(listed, removed, lost)
-    {
-        lost_after += removed;
-    }
+    let is_loss = is_collapse(listed, removed, lost, found)
+        || is_replacement && is_wipe(listed, removed, lost);
+    let lost_after = lost - found + if is_loss { removed } else { 0 };
+    let open = OpenList::of(
+        difference.kept + difference.added.len() == 0,
+        has_wildcard,
+        !change.is_confirmed && (had_lost_wildcard || is_loss && removes_wildcard),
+    );
     let confirmed = if change.is_confirmed { lost_after } else { 0 };
     Ok(Changed {
         added: difference.added.len() as u64,
@@ -170,7 +194,20 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
         kept: difference.kept as u64,
         lost: lost_after - confirmed,
         confirmed,
+        new_rule: new_rule(view, domain, open)?,
     })
+}
+
+fn new_rule(
+    view: &dyn KvRead,
+    domain: &Domain,
+    open: Option<OpenList>,
+) -> Result<Option<RecipientRule>, Error> {
+    let policy = query::policy(view, domain)?;
+    let now = query::now(view)?.max(holdfast_cluster::now());
+    let before = RecipientRule::read(view, domain, &policy, now)?;
+    let after = RecipientRule::with_list(view, domain, &policy, open, now)?;
+    Ok((before.list.is_in_force() != after.list.is_in_force()).then_some(after))
 }
 
 pub fn change<'a>(

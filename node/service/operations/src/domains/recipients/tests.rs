@@ -90,6 +90,52 @@ fn a_second_failed_export_loses_what_the_first_has_left() {
 }
 
 #[test]
+fn a_change_says_beforehand_that_it_opens_or_closes_the_domain() {
+    let mut state = TestState::at_level(level::NEWEST);
+    state.add("a.example");
+    state.set("a.example", Mode::Listed.change());
+    // The names to add and to remove, whether they replace the list, and whether that puts it in force or ends this.
+    for (add, remove, clear, is_in_force) in [
+        (&["ann"][..], &[][..], false, Some(true)),
+        (&["joe"], &["ann"], false, None),
+        (&[], &["joe"], false, Some(false)),
+        (&["*", "ann"], &[], false, None),
+        (&[], &["*"], false, Some(true)),
+        (&["*"], &[], false, Some(false)),
+        // This looks like a failed export, so `*` is lost and still counts.
+        (&["eve"], &[], true, None),
+    ] {
+        let change = Change {
+            add: names(add),
+            remove: names(remove),
+            clear,
+            is_confirmed: false,
+        };
+        let foreseen = foresee(&state.kv, &domain(), &change).unwrap().new_rule;
+        assert_eq!(
+            foreseen.map(|rule| rule.list.is_in_force()),
+            is_in_force,
+            "{change:?}"
+        );
+        state.enter(Command::SetRecipients {
+            domain: domain(),
+            add: change.add,
+            remove: change.remove,
+            clear,
+        });
+        let policy = query::policy(&state.kv, &domain()).unwrap();
+        let rule = RecipientRule::read(&state.kv, &domain(), &policy, state.now).unwrap();
+        assert!(foreseen.is_none_or(|foreseen| foreseen == rule), "{rule:?}");
+    }
+    let confirmation = Change {
+        is_confirmed: true,
+        ..Change::default()
+    };
+    let foreseen = foresee(&state.kv, &domain(), &confirmation).unwrap();
+    assert!(foreseen.new_rule.unwrap().list.is_in_force());
+}
+
+#[test]
 fn a_long_change_comes_in_pieces_that_fit_into_a_command() {
     let numbers = |count: usize| -> Vec<String> { (0..count).map(|n| n.to_string()).collect() };
     let max = RECIPIENTS_PER_COMMAND_MAX;

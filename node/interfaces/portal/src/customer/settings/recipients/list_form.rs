@@ -1,0 +1,212 @@
+//! The form that adds and removes names. A file, and a change that opens or closes the domain, get a preview first.
+
+use std::collections::BTreeSet;
+
+use askama::Template;
+use axum::body::Bytes;
+use axum::response::{IntoResponse, Response};
+use holdfast_context::Cluster;
+use holdfast_decoder::lists::Uploaded;
+use holdfast_ledger::{RECIPIENTS_MAX, Refusal, query};
+use holdfast_mail::Domain;
+use holdfast_operations::Error;
+use holdfast_operations::domains::recipients::{
+    self, Change, Changed, ENTRIES_MAX, new_rule_sentence,
+};
+use holdfast_recipient_files::{Difference, EVERYONE};
+
+use super::{SHOWN_MAX, back, rule_sentences};
+use crate::customer::session::{Fields, Posted};
+use crate::page::{Frame, Problem, count, render};
+use crate::web::{Reservation, Shown, bulk};
+
+/// The change that a form asks for.
+#[derive(Default)]
+struct ListEdit {
+    add: BTreeSet<String>,
+    remove: BTreeSet<String>,
+    /// The added names replace the whole list.
+    replace: bool,
+    /// Sentences about the lines without a recipient.
+    left_out: Vec<String>,
+}
+
+pub(super) async fn change(
+    cluster: &Cluster,
+    domain: &Domain,
+    posted: &Posted,
+    memory: &Reservation,
+) -> Result<Response, Problem> {
+    let fields = &posted.fields;
+    let asked = asked(domain, fields, memory).await?;
+    let listed = query::recipients(&cluster.view(), domain, None, usize::MAX)?;
+    let listed = listed.into_iter().collect();
+    let difference = Difference::between(&listed, &asked.add, &asked.remove, asked.replace);
+    let change = Change::from_difference(&difference, asked.replace);
+    let foreseen = recipients::preview(cluster, domain, &change).await?;
+    let needs_preview = if fields.get("do") == "confirm" {
+        // The list may have changed since the preview, so that the form now does more than it has shown.
+        let is_shown = |name: &String| asked.remove.contains(name);
+        !difference.removed.iter().all(is_shown)
+            || foreseen.new_rule.is_some() && fields.get("effect") != effect_name(&foreseen)
+    } else {
+        let is_bulk =
+            !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
+        is_bulk || foreseen.new_rule.is_some()
+    };
+    if needs_preview {
+        let frame = Frame::new(&posted.who, domain.as_str(), "recipients");
+        let preview = Preview::new(cluster, domain, frame, asked, difference, &foreseen)?;
+        return Ok(Shown::Question.page(render(&preview)?));
+    }
+    let changed = recipients::change(cluster, &posted.who.person(), domain, change).await?;
+    let text = if changed.added + changed.removed == 0 {
+        "Nothing was changed: no name was added or removed."
+    } else {
+        "The list was changed."
+    };
+    Ok(back(domain).saying(text).into_response())
+}
+
+/// What a change does to the domain, as the form of its preview records it.
+fn effect_name(foreseen: &Changed) -> &'static str {
+    match foreseen.new_rule {
+        Some(rule) if rule.list.is_in_force() => "closes",
+        Some(_) => "opens",
+        None => "",
+    }
+}
+
+async fn asked(
+    domain: &Domain,
+    fields: &Fields,
+    memory: &Reservation,
+) -> Result<ListEdit, Problem> {
+    let entries = |label: &str, text: &str| -> Result<BTreeSet<String>, Problem> {
+        let entries = text.split([',', ';', '\n']).map(str::trim);
+        let entries = entries.filter(|entry| !entry.is_empty() && !entry.starts_with('#'));
+        if entries.clone().nth(ENTRIES_MAX).is_some() {
+            return Err(Error::from(Refusal::TooManyRecipients).into());
+        }
+        entries
+            .map(|entry| recipients::parse(entry, domain).map(|name| name.to_lowercase()))
+            .collect::<Result<_, _>>()
+            .map_err(|why| Problem::Wrong(format!("under {label}, {why}")))
+    };
+    let mut asked = ListEdit {
+        remove: entries("Remove", fields.get("remove"))?,
+        replace: fields.get("replace") == "yes",
+        ..ListEdit::default()
+    };
+    let typed = fields.get("add");
+    if fields.get("do") == "confirm" {
+        asked.add = entries("Add", typed)?;
+        return Ok(asked);
+    }
+    // Typed names can be on one line. Text from a table has separators of its own.
+    let typed = match entries("Add", typed) {
+        Ok(_) => typed.replace([',', ';'], "\n"),
+        Err(_) => typed.to_owned(),
+    };
+    for (file, is_typed) in [(Bytes::from(typed), true), (fields.file("file"), false)] {
+        if file.iter().all(u8::is_ascii_whitespace) {
+            continue;
+        }
+        let job = Uploaded {
+            domain: domain.to_string(),
+            names_max: RECIPIENTS_MAX,
+            is_typed,
+        };
+        let found = bulk::decode(memory, job, file).await?;
+        let found = found.answer.map_err(Problem::Wrong)?;
+        asked.add.extend(found.names);
+        asked.left_out.extend(found.left_out);
+    }
+    if asked.replace && asked.add.is_empty() {
+        let why = "the new list has no names. With an empty list, all recipients would get mail";
+        return Err(Problem::Wrong(why.to_owned()));
+    }
+    Ok(asked)
+}
+
+#[derive(Template)]
+#[template(path = "customer/settings/recipients_preview.html")]
+struct Preview {
+    frame: Frame,
+    difference: Difference,
+    effect: &'static str,
+    /// The change opens or closes the domain: a sentence about that, and the rule afterwards.
+    new_rule: Option<(&'static str, String)>,
+    /// The added names replace the whole list.
+    keeps_no_name: bool,
+    /// The change removes most of the list. The names stay accepted until the customer confirms their loss.
+    is_mass_removal: bool,
+    left_out: Vec<String>,
+}
+
+impl Preview {
+    fn new(
+        cluster: &Cluster,
+        domain: &Domain,
+        frame: Frame,
+        asked: ListEdit,
+        difference: Difference,
+        foreseen: &Changed,
+    ) -> Result<Self, Problem> {
+        let after = difference.kept + difference.added.len();
+        if after > RECIPIENTS_MAX && !difference.added.is_empty() {
+            return Err(Error::from(Refusal::TooManyRecipients).into());
+        }
+        let view = cluster.view();
+        let policy = query::policy(&view, domain)?;
+        let lost = query::loss(&view, domain)?.map_or(0, |loss| loss.names);
+        Ok(Self {
+            frame,
+            effect: effect_name(foreseen),
+            new_rule: foreseen.new_rule.map(|rule| {
+                (
+                    new_rule_sentence(rule.list.is_in_force()),
+                    rule_sentences(rule, &policy),
+                )
+            }),
+            is_mass_removal: foreseen.lost > lost,
+            keeps_no_name: asked.replace && difference.kept == 0,
+            left_out: asked.left_out,
+            difference,
+        })
+    }
+
+    fn headline(&self) -> String {
+        let Difference {
+            added,
+            removed,
+            kept,
+        } = &self.difference;
+        let names = |number: usize| count(number as u64, "name");
+        if self.difference.is_empty() {
+            format!("Nothing would change: the list keeps {}", names(*kept))
+        } else {
+            format!(
+                "{} to add, {} to remove, {kept} unchanged",
+                names(added.len()),
+                names(removed.len())
+            )
+        }
+    }
+
+    fn adds_everyone(&self) -> bool {
+        self.difference.added.iter().any(|name| name == EVERYONE)
+    }
+
+    /// The names on the page. The form has all.
+    fn first_names<'a>(&self, names: &'a [String]) -> &'a [String] {
+        &names[..names.len().min(SHOWN_MAX)]
+    }
+
+    fn more(&self, names: &[String]) -> String {
+        match names.len().saturating_sub(SHOWN_MAX) {
+            0 => String::new(),
+            more => format!("and {} more", count(more as u64, "name")),
+        }
+    }
+}
