@@ -6,7 +6,7 @@ use super::desk::Desk;
 use crate::books::Sender;
 use crate::harness::{ANSWER, wait_for};
 use crate::history::{AttemptId, Digest, Event, Stage};
-use crate::story::Web;
+use crate::story::{Reply, Web};
 
 const INBOX: &str = "reader0";
 const TEXT: &str = "Thank you. We will call.";
@@ -46,9 +46,15 @@ fn enter(web: Web, address: &str) -> Result<(String, String), String> {
     ];
     let entered = web.try_send_form("/inbox/enter", &fields)?;
     let cookie = entered.cookie().ok_or("the code was refused")?;
-    let form = get(&web.with_cookie(cookie), "/inbox/write")?.body;
+    let path = format!("/inbox/write?draft={:032}", 0);
+    let form = get(&web.with_cookie(cookie), &path)?.body;
     let key = value_of(&form, "key").ok_or("the inbox has no form")?;
     Ok((cookie.to_owned(), key.to_owned()))
+}
+
+/// The second form is for a message whose content is gone, so that the node cannot compare it with the form.
+fn says_sent(page: &Reply) -> bool {
+    page.code == 303 && page.head.contains("sent=") || page.body.contains("already-sent")
 }
 
 /// Presses Send at one node after the other, until a page says that it was sent.
@@ -92,7 +98,7 @@ fn send(desk: &Desk, from: &str, cookie: &str, key: &str) {
             None => Event::Repeated { attempt, node },
         });
         match web.try_send_form("/inbox/write", &fields) {
-            Ok(page) if page.code == 303 && page.head.contains("sent=") => {
+            Ok(page) if says_sent(&page) => {
                 recorder.record(Event::Replied {
                     attempt,
                     stage,

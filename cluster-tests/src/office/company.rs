@@ -208,7 +208,10 @@ fn download(person: &Tab, message: &str, file: &[u8], lines: &Lines) {
 
 /// The node has most of the file when the line becomes slow.
 fn send(person: &Tab, file: &[u8], lines: &Lines) {
-    let form = served(person.another().get("/inbox/write"), 200).body;
+    let begun = served(person.another().get("/inbox/write"), 303);
+    let mut words = begun.head.split_whitespace();
+    let draft = words.find(|it| it.starts_with("/inbox/write?"));
+    let form = served(person.another().get(draft.expect("the draft's URL")), 200).body;
     let [key, nonce] = ["key", "nonce"].map(|name| (name, value_of(&form, name).expect(name)));
     let to = address(PEOPLE - 1);
     let fields = [key, nonce, ("to", &to), ("subject", "Photos")];

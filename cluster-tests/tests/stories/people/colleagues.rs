@@ -55,6 +55,8 @@ pub(super) fn share_a_group_and_write_to_each_other_by_name(sandbox: &Sandbox) {
     let ben = enter(&anybody, "broe@example.test", &new_code(&admin, "broe"), 2);
     only_the_writer_sees_a_blind_copy(&anna, &ben.expect("a session"));
 
+    a_reply_to_all_keeps_the_group(sandbox, &anna);
+
     let forged = "From: Bank <a@bank.test>, b@far.test\nSubject: Urgent\n\nDear Anna,\n\npay now.";
     let id = post(sandbox, &["hr@other.test"], forged);
     let list = wait_for("the first line", || {
@@ -80,6 +82,25 @@ pub(super) fn share_a_group_and_write_to_each_other_by_name(sandbox: &Sandbox) {
         assert!(history.contains(entry), "{entry}: {history}");
     }
     an_account_sees_sent_mail_within_its_rights(sandbox, &admin);
+}
+
+fn a_reply_to_all_keeps_the_group(sandbox: &Sandbox, anna: &Web) {
+    let own = "aberg@example.test, anna.berg+x@example.test, hr@other.test";
+    for (header, kept) in [
+        ("To: desk@example.test".to_owned(), "desk@example.test"),
+        (
+            format!("To: {own}\nCc: Desk@example.test, bob@far.test"),
+            "Desk@example.test, bob@far.test",
+        ),
+    ] {
+        let content = format!("From: vera@far.test\n{header}\nSubject: All\n\nHello.");
+        let id = post(sandbox, &["desk@example.test"], &content);
+        let page = anna.get(&format!("/inbox/mail/{id}")).body;
+        assert!(page.contains("Reply to all"), "{page}");
+        let form = anna.follow(&anna.get(&format!("/inbox/write?all={id}")));
+        let typed = ["to", "cc"].map(|name| form.field(name).expect(name));
+        assert_eq!(typed, ["vera@far.test", kept]);
+    }
 }
 
 fn only_the_writer_sees_a_blind_copy(anna: &Web, ben: &Web) {
@@ -109,7 +130,7 @@ fn only_the_writer_sees_a_blind_copy(anna: &Web, ben: &Web) {
         format!("{message}/message.eml"),
         message,
     ] {
-        let page = ben.get(&path).body;
+        let page = ben.follow(&ben.get(&path)).body;
         assert!(
             page.contains("clee@") && !page.contains("counsel"),
             "{path}: {page}"
@@ -122,7 +143,7 @@ fn an_account_sees_sent_mail_within_its_rights(sandbox: &Sandbox, admin: &Web) {
     let sent = format!("/d/{DOMAIN}/sent");
     let get = |rest: &str| admin.get(&format!("{sent}{rest}")).body;
     let found = get("?q=counsel");
-    let position = between(&found, &format!("href=\"{sent}/"), '"');
+    let position = between(&found, &format!("href=\"{sent}/"), '?');
     let message = format!("/{position}");
     assert!(get(&message).contains("counsel@"));
     assert_eq!(admin.get(&format!("/d/other.test/sent{message}")).code, 404);
@@ -131,7 +152,7 @@ fn an_account_sees_sent_mail_within_its_rights(sandbox: &Sandbox, admin: &Web) {
     sandbox.must("n1", &["account", "set", NAME, "--may-read", "no"]);
     let received = |rest: &str| admin.get(&format!("/d/{DOMAIN}/mail{rest}")).body;
     let list = received("?state=all&q=Terms");
-    let id = between(&list, &format!("href=\"/d/{DOMAIN}/mail/"), '"');
+    let id = between(&list, &format!("href=\"/d/{DOMAIN}/mail/"), '?');
     let copy = received(&format!("/{id}"));
     assert!(copy.contains("an undisclosed recipient"), "{copy}");
     assert!(!received("?state=all&q=counsel").contains("Terms"));

@@ -151,7 +151,7 @@ fn mail_from_an_inbox_passes_no_quota_and_takes_none_from_incoming_mail() {
         fill_in(&admin, &format!("/d/{DOMAIN}/inboxes"), &[("do", "on")]);
         let joe = enter(&web(&sandbox, "n1"), JOE, &new_code(&admin, "joe"), 1).expect("an inbox");
         let write = |to: &str, bytes: usize| {
-            let form = joe.get("/inbox/write").body;
+            let form = joe.follow(&joe.get("/inbox/write")).body;
             let nonce = between(&form, "name=\"nonce\" value=\"", '"');
             fill_in(
                 &joe,

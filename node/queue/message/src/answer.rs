@@ -51,9 +51,9 @@ pub fn answer(message: &Message<'_>, how: Answer) -> Prefill {
     }
 }
 
-/// `is_own` knows the addresses of the reader. `is_sent`: the reader has sent the message, so an answer goes on to its
+/// `is_own` knows the reader's personal addresses. `is_sent`: the reader has sent the message, so an answer goes on to its
 /// recipients. From cannot tell that: a contact form writes in the company's name, with the visitor in Reply-To.
-pub fn reply_to(header: &Header, is_sent: bool, is_own: impl Fn(&str) -> bool) -> ReplyTo {
+pub fn reply_to(header: &Header, is_sent: bool, mut is_own: impl FnMut(&str) -> bool) -> ReplyTo {
     let authors = if header.reply_to.iter().any(|it| !it.address.is_empty()) {
         &header.reply_to
     } else {

@@ -1,24 +1,28 @@
 //! The form for a reply, a forward or a new message.
 //!
-//! The form carries the whole draft. So any node can send it, and a form that is posted twice makes one message.
+//! The form carries the whole draft, so any node can send it. Its URL has the draft's nonce. So reload and Back lead
+//! to the same draft, and the form can say that it was sent.
 
 use std::sync::Arc;
 
 use askama::Template;
-use axum::extract::{Query, State};
-use axum::response::Response;
+use axum::extract::{Query, RawQuery, State};
+use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_decoder::messages::{Fill, Filled};
-use holdfast_mail::{Address, MessageId};
+use holdfast_mail::{Address, MessageId, Timestamp};
 use holdfast_message::{Answer, Mailbox};
 use holdfast_operations::signing::{Check, Verdict};
 
+use super::draft::DraftKey;
 use super::sent::Sent;
-use super::{Visitor, code};
+use super::{Visitor, code, mailto};
 use crate::Portal;
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, bytes, render, with_parameter};
 use crate::reading::Reader;
-use crate::web::Reservation;
+use crate::web::{Reservation, filters};
+
+const PATH: &str = "/inbox/write";
 
 /// The limit for the sender's name and for the subject.
 pub(super) const LINE_CHARACTERS_MAX: usize = 500;
@@ -29,6 +33,8 @@ const OFFERED_MAX: usize = 200;
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
 pub(super) struct About {
+    /// The draft's nonce. `None`: a new draft begins.
+    draft: Option<String>,
     reply: Option<String>,
     all: Option<String>,
     forward: Option<String>,
@@ -44,18 +50,31 @@ struct Page {
     address_book: String,
     form: Form,
     senders: Vec<String>,
-    problem: String,
+    /// The nonce under which the browser has the draft. If that was sent, the form has a new one.
+    draft: String,
+    notes: FormNotes,
     /// The check of SPF and DMARC, if the message will fail it.
     verdict: Option<Check>,
 }
 
+/// What the page says above the fields.
+#[derive(Default)]
+pub(super) struct FormNotes {
+    /// Why Send has failed. Empty: it was not pressed.
+    pub(super) problem: String,
+    /// The message may be sent in spite of the problem.
+    pub(super) is_unconfirmed: bool,
+    /// When the draft was sent. The form then sends a new message.
+    pub(super) sent_at: Option<Timestamp>,
+    /// The inbox does not show the answered or forwarded message any more.
+    pub(super) lacks_original: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Form {
+    /// The draft's random id.
     pub(super) nonce: String,
-    /// The hash of an earlier attempt whose outcome is unknown. A retry reuses it, even after edits, so that the
-    /// message is not sent twice.
-    pub(super) first_try: String,
-    /// The URL that opened this form. The browser stores the draft under it.
+    /// The URL of this form, without the nonce.
     pub(super) origin: String,
     /// The sender's address. Empty: the inbox's own address.
     pub(super) from: String,
@@ -79,50 +98,71 @@ pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
     memory: Reservation,
+    RawQuery(query): RawQuery,
     Query(about): Query<About>,
 ) -> Result<Response, Problem> {
-    let choices = [
-        (about.reply, "reply", Answer::Reply),
-        (about.all, "all", Answer::ReplyAll),
-        (about.forward, "forward", Answer::Forward),
-    ];
-    let mut form = match choices
-        .into_iter()
-        .find_map(|(id, word, how)| Some((id?, word, how)))
-    {
-        Some((id, word, how)) => Form {
-            origin: with_parameter("/inbox/write", word, &id),
-            ..prefilled(
-                &portal,
-                &visitor,
-                &memory,
-                id.parse().map_err(|_| Problem::NotFound)?,
-                how,
-            )
-            .await?
-        },
-        None => of_mailto(&about.mailto),
+    let original = about.original()?;
+    let Some(nonce) = about.draft else {
+        if let Some((id, ..)) = original {
+            Reader::of_visitor(&visitor).rows(&portal.cluster.view(), id)?;
+        }
+        let rest = query.map(|it| format!("&{it}")).unwrap_or_default();
+        let place = format!("{PATH}?draft={}{rest}", code::nonce()?);
+        return Ok(Redirect::to(&place).into_response());
     };
-    form.nonce = code::nonce()?;
+    let number = code::read_nonce(&nonce).map_err(|_| Problem::NotFound)?;
+    let sent = DraftKey::new(&visitor.address, number).sent_as(&portal.cluster.view())?;
+    let mut notes = FormNotes {
+        sent_at: sent.map(|id| id.at()),
+        ..FormNotes::default()
+    };
+    let mut form = match original {
+        Some((id, word, how)) => {
+            let form = match prefilled(&portal, &visitor, &memory, id, how).await {
+                Err(Problem::NotFound) => {
+                    notes.lacks_original = true;
+                    Form::default()
+                }
+                filled => filled?,
+            };
+            let id = id.to_string();
+            Form {
+                origin: with_parameter(PATH, word, &id),
+                answered: if how == Answer::Forward {
+                    String::new()
+                } else {
+                    id
+                },
+                ..form
+            }
+        }
+        None => Form {
+            origin: PATH.to_owned(),
+            ..mailto::form(&about.mailto)
+        },
+    };
+    form.nonce = nonce;
     if !visitor.inbox.display_name.is_empty() {
         form.name.clone_from(&visitor.inbox.display_name);
     }
-    page(&portal, &visitor, form, String::new()).await
+    page(&portal, &visitor, form, notes).await
 }
 
-/// Fills the form from a `mailto:` link (RFC 6068). Only the recipients and the subject are used.
-fn of_mailto(mailto: &str) -> Form {
-    let mailto = String::from_iter(mailto.chars().take(LINE_CHARACTERS_MAX));
-    let (to, rest) = mailto.split_once('?').unwrap_or((&mailto, ""));
-    let subject = rest
-        .split_once('=')
-        .filter(|(name, _)| name.eq_ignore_ascii_case("subject"));
-    Form {
-        origin: with_parameter("/inbox/write", "mailto", &mailto),
-        // Decoding the query string has turned each plus of an address into a space.
-        to: to.replace(", ", ",").replace(' ', "+"),
-        subject: subject.map_or("", |(_, subject)| subject).to_owned(),
-        ..Form::default()
+impl About {
+    /// The message to answer or forward, and the parameter that names it.
+    fn original(&self) -> Result<Option<(MessageId, &'static str, Answer)>, Problem> {
+        let choices = [
+            (&self.reply, "reply", Answer::Reply),
+            (&self.all, "all", Answer::ReplyAll),
+            (&self.forward, "forward", Answer::Forward),
+        ];
+        for (id, word, how) in choices {
+            if let Some(id) = id {
+                let id = id.parse().map_err(|_| Problem::NotFound)?;
+                return Ok(Some((id, word, how)));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -210,7 +250,6 @@ async fn prefilled(
             String::new()
         },
         references: form.references.join(" "),
-        answered: id.to_string(),
         ..begun
     })
 }
@@ -218,9 +257,13 @@ async fn prefilled(
 pub(super) async fn page(
     portal: &Portal,
     visitor: &Visitor,
-    form: Form,
-    problem: String,
+    mut form: Form,
+    notes: FormNotes,
 ) -> Result<Response, Problem> {
+    let draft = form.nonce.clone();
+    if notes.sent_at.is_some() {
+        form.nonce = code::nonce()?;
+    }
     let verdict = portal
         .dmarc
         .awaited(&portal.cluster, &visitor.domain)
@@ -228,7 +271,7 @@ pub(super) async fn page(
     render(&Page {
         frame: visitor.frame(),
         // Always name the inbox: the browser's default inbox may change before the form is posted.
-        action: with_parameter("/inbox/write", "as", &visitor.name()),
+        action: with_parameter(PATH, "as", &visitor.name()),
         address_book: with_parameter("/inbox/addresses", "as", &visitor.name()),
         form,
         senders: visitor
@@ -236,9 +279,20 @@ pub(super) async fn page(
             .iter()
             .map(|(it, _)| it.to_unicode().into_owned())
             .collect(),
-        problem,
+        draft,
+        notes,
         verdict: verdict.filter(|it| it.is_rejected || it.verdict == Verdict::Fail),
     })
+}
+
+impl Page {
+    fn button(&self) -> &'static str {
+        if self.notes.sent_at.is_some() {
+            "Send as a new message"
+        } else {
+            "Send"
+        }
+    }
 }
 
 impl Form {
@@ -251,9 +305,8 @@ impl Form {
         };
         Self {
             nonce: field("nonce"),
-            first_try: field("first_try"),
             origin: Some(field("origin"))
-                .filter(|it| it.starts_with("/inbox/write"))
+                .filter(|it| it.starts_with(PATH))
                 .unwrap_or_default(),
             from: field("from"),
             name: line("name"),
@@ -276,27 +329,5 @@ impl Form {
         offered
             .filter_map(|(at, (_, is_ticked))| is_ticked.then_some(at))
             .collect()
-    }
-
-    pub(super) fn hash(&self, contents: &[&[u8]]) -> [u8; 32] {
-        let texts = [
-            &self.nonce,
-            &self.from,
-            &self.name,
-            &self.to,
-            &self.cc,
-            &self.bcc,
-            &self.subject,
-            &self.text,
-        ];
-        let mut hasher = blake3::Hasher::new();
-        for part in texts
-            .map(String::as_bytes)
-            .into_iter()
-            .chain(contents.iter().copied())
-        {
-            hasher.update(blake3::hash(part).as_bytes());
-        }
-        hasher.finalize().into()
     }
 }

@@ -75,52 +75,6 @@ for (const list of document.querySelectorAll("[data-fresh]")) {
   addEventListener("pageshow", (event) => { if (event.persisted) refresh(); });
 }
 
-// Drafts stay in the browser until they are sent or discarded, or their writer signs out.
-const drafts = {
-  // A browser may refuse its storage. Then the form works without drafts.
-  of(writer) { try { return JSON.parse(localStorage.getItem(`drafts of ${writer}`)) ?? {}; } catch { return {}; } },
-  change(writer, how) {
-    const all = this.of(writer);
-    how(all);
-    try { localStorage.setItem(`drafts of ${writer}`, JSON.stringify(all)); } catch { /* as above */ }
-  },
-};
-
-function draftNotice(text, link, discard) {
-  const notice = Object.assign(document.createElement("div"), { className: "notice plain" });
-  const words = Object.assign(document.createElement("p"), { textContent: text });
-  const button = Object.assign(document.createElement("button"), { type: "button", className: "plain", textContent: "Discard", onclick: discard });
-  notice.append(words, ...(link ? [Object.assign(document.createElement("a"), { href: link, textContent: "Continue writing" })] : []), button);
-  return notice;
-}
-
-for (const form of document.querySelectorAll("form[data-writer]")) {
-  const [writer, { origin, text, name }] = [form.dataset.writer, form.elements];
-  const kept = [...form.elements].filter((it) => /^(nonce|first_try|from|name|to|cc|bcc|subject|text|along\d+)$/.test(it.name));
-  const property = (field) => (field.type === "checkbox" ? "checked" : "value");
-  const save = () => drafts.change(writer, (all) => {
-    all[origin.value] = Object.fromEntries(kept.map((it) => [it.name, it[property(it)]]));
-    all.name = name.value;
-  });
-  const { [origin.value]: draft, name: lastName } = drafts.of(writer);
-  if (form.querySelector(".problem")) {
-    save();
-  } else if (draft) {
-    for (const field of kept) if (field.name in draft) field[property(field)] = draft[field.name];
-    form.querySelector("details").open ||= Boolean(draft.cc || draft.bcc);
-    const discard = () => { drafts.change(writer, (all) => delete all[origin.value]); location.assign(location.href); };
-    form.querySelector(".heading").after(draftNotice("This is your unsent draft. Choose its files again, if it had any.", "", discard));
-  } else {
-    name.value = lastName || name.value;
-    // Only the line above the quotation is ours.
-    text.value = text.value.replace(/^\s*(On |-+ Forwarded message -+\nFrom: .*\nDate: ).*/, (line) => line.replace(UTC_TIME, localTime));
-  }
-  // An answer begins above the quoted text.
-  text.setSelectionRange(0, 0);
-  text.scrollTop = 0;
-  for (const event of ["input", "submit"]) form.addEventListener(event, save);
-}
-
 // Suggests colleagues and proven senders for the last recipient in To, Cc and Bcc.
 const SUGGESTIONS_MAX = 6;
 const wordsOf = (text) => text.toLowerCase().normalize("NFD").replace(/[\u0300-\u036f]/g, "").match(/[\p{L}\p{M}\p{N}]+/gu) ?? [];
@@ -196,6 +150,18 @@ function suggestAddresses(input, contacts) {
   list.addEventListener("mousedown", (event) => event.preventDefault());
 }
 
+// A field shows one line. A list that is longer than that is repeated below it, so that no recipient is out of sight.
+function showWholeList(input) {
+  const whole = element("span", { class: "hint whole-list", "aria-hidden": true });
+  const show = () => {
+    if (input.scrollWidth > input.clientWidth) input.after(whole);
+    else whole.remove();
+    whole.textContent = input.value;
+  };
+  input.addEventListener("input", show);
+  new ResizeObserver(show).observe(input);
+}
+
 for (const form of document.querySelectorAll("form[data-addresses]")) {
   let book;
   // Without the book, the server still completes names when the form is sent.
@@ -203,20 +169,8 @@ for (const form of document.querySelectorAll("form[data-addresses]")) {
     setTimeout(() => { book = undefined; }, 10000);
     return [];
   }));
-  for (const name of ["to", "cc", "bcc"]) suggestAddresses(form.elements[name], contacts);
-}
-
-for (const place of document.querySelectorAll("[data-drafts]")) {
-  const [writer, sent] = [place.dataset.drafts, document.querySelector("[data-sent]")?.dataset.sent];
-  const discard = (origin) => drafts.change(writer, (all) => delete all[origin]);
-  for (const [origin, draft] of Object.entries(drafts.of(writer)).filter(([origin]) => origin.startsWith("/inbox/write"))) {
-    if (draft.nonce === sent) { discard(origin); continue; }
-    const link = `${origin}${origin.includes("?") ? "&" : "?"}as=${encodeURIComponent(writer)}`;
-    const notice = draftNotice(`Not sent yet: ${draft.subject || "(no subject)"}`, link, () => { discard(origin); notice.remove(); });
-    place.append(notice);
+  for (const name of ["to", "cc", "bcc"]) {
+    suggestAddresses(form.elements[name], contacts);
+    showWholeList(form.elements[name]);
   }
-}
-
-for (const form of document.querySelectorAll("form[data-forget]")) {
-  form.addEventListener("submit", () => drafts.change(form.dataset.forget, (all) => { for (const key in all) delete all[key]; }));
 }

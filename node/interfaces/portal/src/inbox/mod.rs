@@ -3,15 +3,18 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `sign_in.rs` | signing in and out |
+//! | `sign_in.rs`, `sign_out.rs` | signing in and out |
 //! | `company.rs` | signing in through the company's issuer, which also makes a key |
 //! | `confirmation.rs` | a user confirms the private address |
 //! | `alias.rs` | finds the mailbox for an alias that is typed at the sign-in |
 //! | `code.rs` | the random ids of forms |
 //! | `visitor.rs` | which inbox a request means, and which addresses are its own |
 //! | `list.rs` | the lists, and the search |
+//! | `undelivered.rs` | counts the received mail that is not in the mailbox |
 //! | `sent.rs` | what has become of a message that the person has sent |
 //! | `write.rs`, `form.rs` | replies, forwards and new messages |
+//! | `draft.rs`, `drafts.js` | whether a draft was sent, and its text in the browser |
+//! | `mailto.rs` | links that open the form |
 //! | `address_book.rs` | the colleagues and senders whose names stand for addresses |
 //! | `submission.rs` | submits a written message to the cluster |
 //!
@@ -22,11 +25,15 @@ mod alias;
 pub(crate) mod code;
 pub(crate) mod company;
 mod confirmation;
+mod draft;
 mod form;
 mod list;
+pub(crate) mod mailto;
 pub(crate) mod sent;
 pub(crate) mod sign_in;
+pub(crate) mod sign_out;
 mod submission;
+mod undelivered;
 mod visitor;
 mod write;
 
@@ -56,12 +63,13 @@ pub(crate) fn routes() -> Routes<Arc<Portal>> {
             post(confirmation::by_visitor),
             REVOCATION.by(Payer::Link),
         )
-        .route("/inbox/leave", get(sign_in::ask_to_leave), page)
+        .route(sign_out::PATH, get(sign_out::ask), page)
         .route(
-            "/inbox/leave",
-            post(sign_in::leave),
+            sign_out::PATH,
+            post(sign_out::submit),
             REVOCATION.by(Payer::Link),
         )
+        .route(sign_out::NEXT_PATH, get(sign_out::show_signed_out), PUBLIC)
         .route(
             "/inbox/addresses",
             get(address_book::show),

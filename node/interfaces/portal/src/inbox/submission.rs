@@ -1,6 +1,7 @@
 //! Submits a message that a person has written in an inbox, under the same rules as SMTP submission.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
@@ -19,6 +20,11 @@ use holdfast_mail::{
 use holdfast_message::Summarizer;
 use holdfast_system::spawn;
 
+use super::draft::DraftKey;
+
+/// How long a person waits for the commit, apart from a second for each megabyte. The commit goes on afterwards.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
 /// The size of the pieces in which the content is stored, as a client would send it.
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -35,9 +41,15 @@ pub(super) struct Written {
     pub(super) blind: Vec<Address>,
     /// The message has only 7-bit lines, apart from international addresses and attached messages.
     pub(super) content: Bytes,
-    /// The idempotency key: a form that is posted again has the same hash, and its message is accepted only once.
-    pub(super) form_hash: [u8; 32],
+    /// Only one message with this key is accepted.
+    pub(super) key: DraftKey,
     pub(super) client: IpAddr,
+}
+
+pub(super) enum Submitted {
+    Now,
+    /// Nothing was sent, because the draft has already become this message.
+    Before(MessageId),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +79,7 @@ pub(super) async fn submit(
     cluster: &Cluster,
     options: &Options,
     written: Written,
-) -> Result<MessageId, NotSent> {
+) -> Result<Submitted, NotSent> {
     let size = written.content.len() as u64;
     if size > options.message_bytes_max {
         return Err(Rejected::TooLarge.into());
@@ -87,7 +99,7 @@ pub(super) async fn submit(
         account,
         from,
         content,
-        form_hash,
+        key,
         client,
         ..
     } = written;
@@ -165,28 +177,28 @@ pub(super) async fn submit(
         writer: Some(Box::new(writer)),
         ..Envelope::new(body, recipients)
     };
-    let sender = Sender {
-        content_hash: Some(form_hash),
-        ..Sender::default()
-    };
-    // A separate task finishes the commit even if the browser disconnects.
+    // A separate task finishes the commit even if the browser disconnects, or the wait ends.
     let cluster = cluster.clone();
     let committed = spawn(async move {
-        match draft.commit(sender, envelope).await {
+        let message = draft.finish(Sender::default(), envelope).await;
+        let message = message.map_err(|it| NotSent::NotAccepted(NotAccepted::NotStored(it)))?;
+        match message.with_fingerprint(key.0).commit().await {
             // The receipt is never confirmed: a browser may not have got its answer, and may send the form again.
-            Outcome::Accepted(receipt) => {
-                if !receipt.is_repeat() {
-                    cluster.activity().accepted();
-                    cluster.note(accepted);
-                }
-                Ok(receipt.message())
+            Outcome::Accepted(receipt) if receipt.is_repeat() => {
+                Ok(Submitted::Before(receipt.message()))
+            }
+            Outcome::Accepted(_) => {
+                cluster.activity().accepted();
+                cluster.note(accepted);
+                Ok(Submitted::Now)
             }
             Outcome::Refused(why) => Err(NotSent::NotAccepted(why)),
             Outcome::Unknown(why) => Err(NotSent::Unknown(why)),
         }
     });
-    committed
-        .await
+    let waited = tokio::time::timeout(WAIT_MAX + Duration::from_secs(size >> 20), committed).await;
+    waited
+        .map_err(|late| NotSent::Unknown(late.to_string()))?
         .map_err(|error| NotSent::Unknown(error.to_string()))?
 }
 

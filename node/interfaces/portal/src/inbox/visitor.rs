@@ -4,14 +4,15 @@
 //! checks in the ledger that the key is still valid. The parameter `as` selects the inbox, so that two tabs can show
 //! different ones. Without it, a request means the first inbox.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::FromRequestParts;
-use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::customers::account::Account;
-use holdfast_ledger::customers::inbox::{Inbox, KEY_TIME_MAX, Key};
+use holdfast_ledger::customers::inbox::{CATCH_ALL, Inbox, KEY_TIME_MAX, Key};
 use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::{Command, KvError, KvRead, Seq, query};
 use holdfast_mail::{Address, Domain};
@@ -24,7 +25,7 @@ use tokio::task::JoinHandle;
 use crate::Portal;
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, with_parameter};
-use crate::web::{Client, cookie};
+use crate::web::{Client, SetCookie, cookie, set_cookie};
 
 const COOKIE: &str = "__Host-holdfast-inbox";
 
@@ -39,8 +40,8 @@ const COOKIE_BYTES_MAX: usize = 3_900;
 pub(crate) struct Session {
     pub(crate) address: String,
     pub(super) hash: [u8; 32],
-    form_key: String,
-    sealed: String,
+    pub(super) form_key: String,
+    pub(super) sealed: String,
 }
 
 /// A person whose link is still valid. `key` is the ledger's record of that link.
@@ -80,8 +81,28 @@ pub(crate) fn sessions(portal: &Portal, parts: &Parts) -> Result<Vec<Session>, P
     Ok(all.take(SESSIONS_MAX).filter_map(read).collect())
 }
 
+/// The cookie with these sealed sessions. The ledger decides when a key expires, so the cookie only has to outlive the
+/// key, even a prolonged one.
+pub(super) fn cookie_of<'a>(sessions: impl Iterator<Item = &'a str>) -> SetCookie {
+    let sessions = Vec::from_iter(sessions).join(SEPARATOR);
+    let life = if sessions.is_empty() {
+        Duration::ZERO
+    } else {
+        3 * KEY_TIME_MAX
+    };
+    set_cookie(COOKIE, &sessions, life)
+}
+
+/// Checks that a form has a session's CSRF token.
+pub(super) fn check_form_key(form_key: &str, fields: &Fields) -> Result<(), Problem> {
+    if blake3::hash(form_key.as_bytes()) != blake3::hash(fields.get("key").as_bytes()) {
+        return Err(Problem::ForeignForm);
+    }
+    Ok(())
+}
+
 /// The parameter `as`, if it has a value.
-fn wanted_inbox(parts: &Parts) -> Option<String> {
+pub(super) fn wanted_inbox(parts: &Parts) -> Option<String> {
     let mut parameters = url::form_urlencoded::parse(parts.uri.query()?.as_bytes());
     parameters
         .find(|(name, value)| name == "as" && !value.is_empty())
@@ -221,31 +242,58 @@ impl Visitor {
         }
     }
 
-    /// The URL of the form for a new message. `mailto` is its last parameter, so a caller can append to it.
+    /// The URL of the form for a `mailto:` link, which is given without its scheme.
     pub(crate) fn form_for(&self, mailto: &str) -> String {
-        let form = self.frame().link("/inbox/write");
-        let mailto = String::from_iter(url::form_urlencoded::byte_serialize(mailto.as_bytes()));
-        format!(
-            "{form}{}mailto={mailto}",
-            if form.contains('?') { '&' } else { '?' }
-        )
+        with_parameter(&self.frame().link("/inbox/write"), "mailto", mailto)
     }
 
-    /// The recipients of a reply, for both the message's page and the form.
+    /// The recipients of a reply, for both the message's page and the form. The person's groups are among them.
     pub(crate) fn reply_to(&self, view: &dyn KvRead, header: &Header, is_sent: bool) -> ReplyTo {
+        let mut known = BTreeMap::new();
         // If the state cannot be read, the person sees one recipient too many in the form.
-        let is_own = |text: &str| {
-            Address::parse(text, true).is_ok_and(|it| self.gets(view, &it).unwrap_or(false))
+        reply_to(header, is_sent, |text| {
+            Address::parse(text, true)
+                .is_ok_and(|it| self.is_personal(view, &it, &mut known).unwrap_or(false))
+        })
+    }
+
+    /// Whether mail for the address is for this person alone. `known` has the aliases that were looked up before,
+    /// because each costs a pass over the people.
+    fn is_personal(
+        &self,
+        view: &dyn KvRead,
+        address: &Address,
+        known: &mut BTreeMap<String, bool>,
+    ) -> Result<bool, KvError> {
+        let Some((domain, inbox)) = self.domain_of(address) else {
+            return Ok(false);
         };
-        reply_to(header, is_sent, is_own)
+        if !query::is_in_inbox(view, domain, inbox, address.local())? {
+            return Ok(false);
+        }
+        let whole = address.local().to_lowercase();
+        let shorter = whole.rmatch_indices('+').map(|(at, _)| &whole[..at]);
+        let mut names = [whole.as_str()].into_iter().chain(shorter);
+        let name = names.find(|name| inbox.names().any(|it| it == *name));
+        let name = name.unwrap_or(CATCH_ALL);
+        let alias = if *domain == self.domain {
+            name.to_owned()
+        } else {
+            format!("{name}@{}", domain.as_str())
+        };
+        Ok(match known.entry(alias) {
+            Entry::Occupied(entry) => *entry.get(),
+            Entry::Vacant(entry) if *entry.key() == self.inbox.name => true,
+            Entry::Vacant(entry) if self.inbox.groups.contains(entry.key()) => false,
+            Entry::Vacant(entry) => {
+                *entry.insert(!query::has_other_readers(view, domain, name, &self.inbox)?)
+            }
+        })
     }
 
     /// Checks the form's CSRF token.
     pub(super) fn check_form(&self, fields: &Fields) -> Result<(), Problem> {
-        if blake3::hash(self.form_key.as_bytes()) != blake3::hash(fields.get("key").as_bytes()) {
-            return Err(Problem::ForeignForm);
-        }
-        Ok(())
+        check_form_key(&self.form_key, fields)
     }
 
     /// The domains in which the inbox has mail, each with its names there.
@@ -352,38 +400,8 @@ impl Visitor {
         {
             self.browser_sessions.remove(0);
         }
-        Ok(self.with_cookie(&self.frame().link("/inbox")))
-    }
-
-    /// Removes this inbox's session from the cookie.
-    pub(super) fn sign_out(mut self) -> Response {
-        let own = self.name();
-        self.browser_sessions.retain(|(name, _)| *name != own);
-        self.with_cookie(match self.key.issuer {
-            _ if !self.browser_sessions.is_empty() => "/inbox",
-            Some(_) => "/inbox/enter?ended=true&company=true",
-            None => "/inbox/enter?ended=true",
-        })
-    }
-
-    /// Redirects to `next`, and sets the cookie. The ledger decides when a key expires, so the cookie only has to
-    /// outlive the key, even a prolonged one.
-    fn with_cookie(&self, next: &str) -> Response {
-        let sessions = Vec::from_iter(
-            self.browser_sessions
-                .iter()
-                .map(|(_, sealed)| sealed.as_str()),
-        )
-        .join(SEPARATOR);
-        let seconds = if sessions.is_empty() {
-            0
-        } else {
-            3 * KEY_TIME_MAX.as_secs()
-        };
-        let cookie = format!(
-            "{COOKIE}={sessions}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}"
-        );
-        ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
+        let cookie = cookie_of(self.browser_sessions.iter().map(|(_, it)| it.as_str()));
+        Ok((cookie, Redirect::to(&self.frame().link("/inbox"))).into_response())
     }
 }
 

@@ -13,12 +13,13 @@ use holdfast_decoder::messages::{Compose, File, Forward, Forwarded, Recipients};
 use holdfast_inbound::submission::Rejected;
 use holdfast_ledger::customers::inbox::NEW_KEYS_MAX;
 use holdfast_ledger::{Refusal, query};
-use holdfast_mail::Address;
+use holdfast_mail::{Address, MessageId};
 use holdfast_message::{BadRecipients, Mailbox, RECIPIENTS_MAX};
 use tokio::task::JoinHandle;
 
-use super::form::{self, Form, LINE_CHARACTERS_MAX};
-use super::submission::{self, NotSent, Written};
+use super::draft::{DraftKey, DraftVersion};
+use super::form::{self, Form, FormNotes, LINE_CHARACTERS_MAX};
+use super::submission::{self, NotSent, Submitted, Written};
 use super::{Visitor, address_book, code};
 use crate::Portal;
 use crate::customer::session::Fields;
@@ -47,7 +48,7 @@ pub(super) const COST: Cost = Cost {
             time: crate::costs::BODY_TIME_MAX,
             // The fields, and the encoded message.
             copies: 3,
-            too_large: "its attachments are larger than 18 MB. Go back, and choose smaller ones",
+            too_large: "its attachments are larger than 18 MB. Choose smaller ones",
         },
         FieldSizes {
             each: FIELD_BYTES_MAX,
@@ -112,29 +113,41 @@ pub(super) async fn send(
         }
         submit(&portal, &visitor, &mut form, &fields, &memory).await
     };
-    let Err(problem) = submitted.await else {
-        let list = visitor
-            .frame()
-            .link(with_parameter("/inbox", "sent", &form.nonce));
-        return Ok(Redirect::to(&list).into_response());
+    let (status, mut notes) = match submitted.await {
+        Ok(None) => {
+            let list = with_parameter("/inbox", "sent", &form.nonce);
+            return Ok(Redirect::to(&visitor.frame().link(list)).into_response());
+        }
+        Ok(Some(earlier)) => {
+            let notes = FormNotes {
+                problem: "Nothing was sent this time. Your text is below, and you can send it as a new message.".to_owned(),
+                sent_at: Some(earlier.at()),
+                ..FormNotes::default()
+            };
+            (StatusCode::CONFLICT, notes)
+        }
+        Err(problem) => {
+            let notes = FormNotes {
+                problem: explained(&problem),
+                is_unconfirmed: matches!(problem, Problem::Unable(_)),
+                ..FormNotes::default()
+            };
+            (problem.status(), notes)
+        }
     };
-    let text = match &problem {
-        Problem::Wrong(why) if !form.first_try.is_empty() => format!("Sent shows whether the first attempt went out. This one did not: {why}."),
+    if fields.files("file").next().is_some() {
+        notes.problem.push_str(" Choose your files again.");
+    }
+    Ok((status, form::page(&portal, &visitor, form, notes).await?).into_response())
+}
+
+fn explained(problem: &Problem) -> String {
+    match problem {
         Problem::Wrong(why) | Problem::BadQuery(why) => format!("The message was not sent: {why}."),
         Problem::Unable(why) => format!("Please press Send again in a moment: {why}. The message will not go out twice."),
         Problem::ForeignForm => "The message was not sent: the form is from an earlier link. Look it over, and press Send again.".to_owned(),
         Problem::NotSignedIn | Problem::NotFound | Problem::TooOften | Problem::Unfinished(..) => problem.text(),
-    };
-    let files = if fields.files("file").next().is_some() {
-        " Choose your files again."
-    } else {
-        ""
-    };
-    Ok((
-        problem.status(),
-        form::page(&portal, &visitor, form, text + files).await?,
-    )
-        .into_response())
+    }
 }
 
 /// The error for a truncated field. `None`: truncating this field is harmless.
@@ -150,15 +163,16 @@ fn too_long(field: &str) -> Option<String> {
     Some(format!("{what} is too long, and its end is now cut off"))
 }
 
+/// Sends the draft, unless it was sent before. `Some`: it was sent as that message, which may lack a part of this form.
 async fn submit(
     portal: &Portal,
     visitor: &Visitor,
     form: &mut Form,
     fields: &Fields,
     memory: &Reservation,
-) -> Result<(), Problem> {
-    code::read_nonce(&form.nonce)?;
-    address_book::complete(portal, visitor, form).await?;
+) -> Result<Option<MessageId>, Problem> {
+    let key = DraftKey::new(&visitor.address, code::read_nonce(&form.nonce)?);
+    let completed = address_book::complete(portal, visitor, form).await;
     if form.name.is_empty() {
         form.name.clone_from(&visitor.inbox.display_name);
     }
@@ -168,6 +182,44 @@ async fn submit(
         .find(|(it, _)| form.from.is_empty() || it.to_unicode() == form.from);
     let (from, alias) =
         chosen.ok_or_else(|| Problem::Wrong(format!("you may not write as {:.100}", form.from)))?;
+    let files = Vec::from_iter(fields.files("file").map(|it| &it.content[..]));
+    let version = DraftVersion::new(form, &files);
+    // A limit or a mistake must not make a sent message look unsent, so this check comes before them.
+    let earlier = key.sent_as(&portal.cluster.view())?;
+    let submitted = if let Some(earlier) = earlier {
+        Submitted::Before(earlier)
+    } else {
+        completed?;
+        let draft = compose_job(portal, visitor, form, fields, memory, from, &version).await?;
+        let submitted = hand_over(portal, visitor, memory, from, key, draft).await?;
+        // Catch up, so that this node has the message, and the next page shows the sender's copy.
+        if !portal.cluster.read_barrier().await && matches!(submitted, Submitted::Before(_)) {
+            return Err(unconfirmed());
+        }
+        submitted
+    };
+    if let Submitted::Before(earlier) = submitted
+        && !version.is_sent_in(&portal.cluster, earlier).await?
+    {
+        return Ok(Some(earlier));
+    }
+    // The message is sent, whatever becomes of the mark.
+    if let Ok(Some(marking)) = mark_answered(portal, visitor, &form.answered, alias) {
+        let _is_late = tokio::time::timeout(MARK_TIME_MAX, marking).await;
+    }
+    Ok(None)
+}
+
+/// The decoder's job that composes the message, and the contents of its attachments.
+async fn compose_job(
+    portal: &Portal,
+    visitor: &Visitor,
+    form: &mut Form,
+    fields: &Fields,
+    memory: &Reservation,
+    from: &Address,
+    version: &DraftVersion,
+) -> Result<(Compose, Vec<u8>), Problem> {
     let JobResult {
         answer: mut along,
         output,
@@ -202,8 +254,6 @@ async fn submit(
             "it has no subject, no text and no file".to_owned(),
         ));
     }
-    let form_hash =
-        blake3::Hash::from_hex(&form.first_try).map_or_else(|_| form.hash(&contents), Into::into);
     let draft = Compose {
         from: Mailbox {
             name: form.name.clone(),
@@ -214,16 +264,23 @@ async fn submit(
         bcc: form.bcc.clone(),
         subject: form.subject.clone(),
         text: form.text.clone(),
-        message_id: format!(
-            "{:.32}@{}",
-            blake3::Hash::from(form_hash).to_hex(),
-            visitor.domain
-        ),
+        message_id: version.message_id(&visitor.domain),
         date: holdfast_cluster::now(),
         references: form.references.clone(),
         along,
     };
-    let composed = bulk::decode(memory, draft, contents.concat().into()).await?;
+    Ok((draft, contents.concat()))
+}
+
+async fn hand_over(
+    portal: &Portal,
+    visitor: &Visitor,
+    memory: &Reservation,
+    from: &Address,
+    key: DraftKey,
+    (draft, attachments): (Compose, Vec<u8>),
+) -> Result<Submitted, Problem> {
+    let composed = bulk::decode(memory, draft, attachments.into()).await?;
     let (disclosed, blind) = recipients(&composed.answer.map_err(Problem::Wrong)?)?;
     let is_from_shared = !blind.is_empty() && visitor.shares(&portal.cluster.view(), from)?;
     let written = Written {
@@ -234,21 +291,11 @@ async fn submit(
         disclosed,
         blind,
         content: composed.output.into(),
-        form_hash,
+        key,
         client: visitor.client.0,
     };
     let sent = submission::submit(&portal.cluster, &portal.inbound.load_full(), written).await;
-    if matches!(sent, Err(NotSent::Unknown(_))) {
-        form.first_try = blake3::Hash::from(form_hash).to_string();
-    }
-    sent.map_err(not_sent)?;
-    // Catch up, so that the next page shows the sender's copy.
-    portal.cluster.read_barrier().await;
-    // The message is sent, whatever becomes of the mark.
-    if let Ok(Some(marking)) = mark_answered(portal, visitor, &form.answered, alias) {
-        let _is_late = tokio::time::timeout(MARK_TIME_MAX, marking).await;
-    }
-    Ok(())
+    sent.map_err(not_sent)
 }
 
 /// Marks the message as answered in every inbox that shares `alias`, so that no colleague answers it again.
@@ -300,10 +347,11 @@ fn recipients(all: &Recipients) -> Result<(Vec<Address>, Vec<Address>), Problem>
     }
 }
 
+/// The parts that a forward takes from its original. If that is gone, the form loses them, and can be sent again.
 async fn forwarded(
     portal: &Portal,
     visitor: &Visitor,
-    form: &Form,
+    form: &mut Form,
     memory: &Reservation,
 ) -> Result<JobResult<Forwarded>, Problem> {
     if form.forwarded.is_empty() {
@@ -312,27 +360,26 @@ async fn forwarded(
             output: Vec::new(),
         });
     }
-    let gone = || {
-        Problem::Wrong(
-            "the message to forward is not here any more. It may be on your server by now"
-                .to_owned(),
-        )
-    };
-    let opened = Reader::of_visitor(visitor).open(
-        portal,
-        form.forwarded.parse().map_err(|_| gone())?,
-        "the message, to forward it",
-    );
-    let opened = opened.map_err(|problem| {
-        if matches!(problem, Problem::NotFound) {
-            gone()
-        } else {
-            problem
-        }
-    })?;
-    Ok(opened
+    let id = form
+        .forwarded
+        .parse()
+        .map_err(|_| Problem::damaged_form())?;
+    let opened = Reader::of_visitor(visitor).open(portal, id, "the message, to forward it");
+    if matches!(opened, Err(Problem::NotFound)) {
+        form.forwarded.clear();
+        form.offered.clear();
+        form.has_html = false;
+        return Err(Problem::Wrong(
+            "the message to forward is not here any more. Press Send again to send only the text below".to_owned(),
+        ));
+    }
+    Ok(opened?
         .decode(portal, memory, Forward(form.ticked()))
         .await??)
+}
+
+fn unconfirmed() -> Problem {
+    Problem::Unable("our servers have not confirmed the message in time".to_owned())
 }
 
 fn too_large() -> String {
@@ -355,7 +402,7 @@ fn not_sent(why: NotSent) -> Problem {
         NotSent::Recipient { .. } | NotSent::Rejected(_) => Problem::Wrong(why.to_string()),
         NotSent::Unreadable(error) => error.into(),
         NotSent::NotAccepted(why) => holdfast_operations::Error::from(why).into(),
-        NotSent::Unknown(_) => Problem::Unable("our servers have not confirmed the message in time".to_owned()),
+        NotSent::Unknown(_) => unconfirmed(),
         NotSent::NoRoom | NotSent::NotSigned(_) => Problem::Unable(why.to_string()),
     }
 }

@@ -16,6 +16,7 @@ use memchr::memmem;
 
 use super::{MessageRequest, ReadableMessage, Reservation, not_read};
 use crate::Portal;
+use crate::inbox::mailto;
 use crate::page::Problem;
 
 /// Links open outside the sandbox. `allow-same-origin` lets the surrounding page measure the frame's height. Together
@@ -46,12 +47,9 @@ pub(super) async fn html(
         .then_some(html.output)
         .ok_or(Problem::NotFound)?;
     let document = match &asked.reader.visitor {
-        // `mailto:` links lead to the inbox's form, because the person's mail program has no server during an outage.
         Some(visitor) => {
-            let form = format!(" href=\"{}", visitor.form_for("").replace('&', "&amp;"));
-            String::from_utf8_lossy(&document)
-                .replace(" href=\"mailto:", &form)
-                .into_bytes()
+            let html = String::from_utf8_lossy(&document);
+            mailto::redirect_links(&html, |link| visitor.form_for(link)).into_bytes()
         }
         None => document,
     };

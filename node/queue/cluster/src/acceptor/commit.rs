@@ -123,7 +123,8 @@ impl Proposal<'_> {
                     // This step is rare, and its future is large.
                     Box::pin(self.confirm(origin.fingerprint, attempt, node, check_deadline))
                         .await?;
-                    origin.wants_confirmation = false;
+                    // A third attempt may get its answer first, and the ledger would then accept this one as new.
+                    origin.wants_confirmation = message.is_named;
                 }
                 Reply::Equal {
                     message,
@@ -150,7 +151,12 @@ impl Proposal<'_> {
         until: Instant,
     ) -> Result<(), ProposeError> {
         loop {
-            match answers::ask(self.replica, node, attempt).await {
+            let answered = if self.message.is_named {
+                SenderAnswered::No
+            } else {
+                answers::ask(self.replica, node, attempt).await
+            };
+            match answered {
                 SenderAnswered::NotYet if Instant::now() < until => sleep(CONFIRMATION_POLL).await,
                 SenderAnswered::NotYet | SenderAnswered::Yes => return Ok(()),
                 SenderAnswered::No => {

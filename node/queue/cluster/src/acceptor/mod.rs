@@ -162,6 +162,7 @@ impl Draft {
             },
             envelope,
             level: self.level,
+            is_named: false,
             client_may_be_gone: sender.may_be_gone,
             primary_may_have_it: false,
             has_reached_a_mailbox: false,
@@ -189,6 +190,8 @@ pub struct Message {
     level: u32,
     /// `None`: the message has no Message-ID, so it never counts as a repeat.
     fingerprint: Option<Fingerprint>,
+    /// The sender has chosen the fingerprint. So an equal message is a repeat, even if its sender got the answer.
+    is_named: bool,
     client_may_be_gone: Arc<AtomicBool>,
     /// The primary got the message for the recipients in the envelope, and did not answer.
     primary_may_have_it: bool,
@@ -200,6 +203,15 @@ pub struct Message {
 impl Message {
     pub fn envelope(&self) -> &Envelope {
         &self.envelope
+    }
+
+    /// For a sender that names its message itself. Only one message with this fingerprint is accepted, whatever
+    /// the recipients and contents of the others are.
+    #[must_use]
+    pub fn with_fingerprint(mut self, fingerprint: [u8; 16]) -> Self {
+        self.fingerprint = Some(fingerprint);
+        self.is_named = true;
+        self
     }
 
     fn client_may_be_gone(&self) -> bool {

@@ -230,6 +230,8 @@ pub fn taken_by(kv: &dyn KvRead, node: NodeId) -> Result<Vec<([u8; 16], MessageI
 /// A sender's last attempt to hand over a message with a given fingerprint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastAttempt {
+    /// The message that was accepted, perhaps in an earlier attempt.
+    pub message: MessageId,
     /// The id that the message had then.
     pub attempt: MessageId,
     /// The node that answers the sender.
@@ -247,9 +249,10 @@ pub fn last_attempt(
     let Some(record) = bucket.get(fingerprint) else {
         return Ok(None);
     };
-    let attempt = wire::message_id(last_attempt_id(&record));
+    let id = |bytes: &[u8]| wire::message_id(bytes).map_err(|error| unreadable(&bucket.key, error));
     Ok(Some(LastAttempt {
-        attempt: attempt.map_err(|error| unreadable(&bucket.key, error))?,
+        message: id(&record.message)?,
+        attempt: id(last_attempt_id(&record))?,
         node: NodeId(record.node),
         is_unanswered: record.heard != i32::from(proto::Heard::Yes),
     }))
