@@ -10,11 +10,13 @@ use holdfast_cluster_tests::harness::{
     Sandbox, free_port, have_address, in_its_own_world, wait_for,
 };
 use holdfast_cluster_tests::story::{
-    Delivered, Exim, Hook, Nginx, Postfix, Zone, need_programs, pass, send,
+    Certificate, Delivered, Exim, Hook, Nginx, Postfix, Zone, need_programs, pass, send,
 };
 use serde_json::Value;
 
-use crate::{DOMAIN, JOE, SENDERS_SERVER, TTL, message, send_from, wait_until_queued};
+use crate::{
+    DOMAIN, JOE, SENDERS_SERVER, TTL, message, restart_with, send_from, wait_until_queued,
+};
 
 /// A cluster whose customer has a webhook.
 struct Backup {
@@ -33,6 +35,40 @@ impl Backup {
         let added = sandbox.must("n1", &Vec::from_iter(add.split(' ')));
         hook.trust(added["secret"].as_str().expect("a secret"));
         Self { sandbox, hook }
+    }
+
+    /// Adds a webhook behind nginx, which passes requests on to the path `/https`. One with a certificate of an unknown
+    /// authority gets nothing.
+    fn add_https_hook(&mut self) -> Nginx {
+        const HOST: &str = "localhost";
+        let folder = self.sandbox.folder().expect("a folder").to_owned();
+        let authority = Certificate::make(&folder, "authority.test", None);
+        let trust = [("SSL_CERT_FILE", authority.file.clone())];
+        restart_with(&mut self.sandbox, str::to_owned, &trust);
+        let add_and_test = |signer: &Certificate, path: &str| {
+            let certificate = Certificate::make(&folder, HOST, Some(signer));
+            let nginx = Nginx::with_https(&self.hook.url(""), HOST, &certificate);
+            let port = nginx.address().port();
+            let add = format!(
+                "notify add https://{HOST}:{port}{path} --domain {DOMAIN} --private-addresses allow"
+            );
+            let added = self.sandbox.must("n1", &Vec::from_iter(add.split(' ')));
+            self.hook.trust(added["secret"].as_str().expect("a secret"));
+            let id = added["id"].as_str().expect("an id");
+            let test = ["notify", "test", id, "--domain", DOMAIN];
+            (nginx, self.sandbox.ask("n1", &test))
+        };
+        let stranger = Certificate::make(&folder, "stranger.test", None);
+        let (_, test) = add_and_test(&stranger, "/untrusted");
+        let says = String::from_utf8_lossy(&test.stdout);
+        assert!(
+            !test.status.success() && says.contains("certificate"),
+            "{test:?}"
+        );
+        assert!(self.hook.requests("/untrusted").is_empty());
+        let (nginx, test) = add_and_test(&authority, "/https");
+        assert!(test.status.success(), "{test:?}");
+        nginx
     }
 
     /// Their subjects are their numbers.
@@ -136,13 +172,14 @@ fn postfix_gets_a_backlog_at_once_although_sessions_end_between_its_messages() {
 
 #[test]
 #[ignore = "needs root"]
-fn nginx_in_front_of_a_stopped_postfix_raises_the_alarm_on_time() {
+fn nginx_in_front_of_a_stopped_postfix_raises_the_alarm_on_time_also_over_https() {
     const MESSAGES: usize = 40;
     in_its_own_world(|| {
         need_programs(&["nginx", "postfix"]);
         let primary = Postfix::with_mailbox(JOE, "");
         let front = Nginx::in_front_of(primary.address());
-        let backup = Backup::start(1, front.address(), &[]);
+        let mut backup = Backup::start(1, front.address(), &[]);
+        let _receiver = backup.add_https_hook();
         backup.queue(MESSAGES);
         // nginx greets, defers and hangs up in each step of the clock. The nodes' retries do not follow that clock.
         for _ in 0..4 {
@@ -157,6 +194,7 @@ fn nginx_in_front_of_a_stopped_postfix_raises_the_alarm_on_time() {
             });
         }
         backup.notice("delivery.stalled");
+        assert!(backup.hook.wait_for("/https", "delivery.stalled").is_signed);
         primary.start();
         assert_eq!(primary.wait_for(MESSAGES).len(), MESSAGES);
     });
