@@ -32,6 +32,8 @@ fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
         followers.retain(|name| *name != leader);
         let (full, other) = (&followers[0], &followers[1]);
         sandbox.set_up(&leader, &["account", "add", "ann", "--domain", DOMAIN]);
+        let reset = sandbox.must(&leader, &["account", "password", "ann"]);
+        let password = reset["password"].as_str().expect("a password");
         let add = [
             "account",
             "token",
@@ -47,6 +49,9 @@ fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
         wait_for("the token", || {
             (program.get("/api/v1/domains").code == 200).then_some(())
         });
+
+        let stranger = Web::new(node.portal.expect("a portal"));
+        let browser = stranger.clone().sign_in("ann", password);
 
         fill_the_disk(&sandbox, full);
         let smtp = sandbox.node(&leader).smtp;
@@ -75,6 +80,14 @@ fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
             page.code == 503 && page.body.contains("catching up"),
             "{page:?}"
         );
+        // The error page leads to the sign-out, which this node still serves.
+        assert!(browser.get("/account").body.contains("href=\"/sign-out\""));
+        let key = browser.get("/sign-out").field("key").expect("a form");
+        let signed_out = browser.send_form("/sign-out", &[("key", &key)]);
+        assert_eq!(signed_out.cookie(), Some("__Host-holdfast="));
+        let page = stranger.follow(&signed_out);
+        assert!(page.body.contains("in this browser only"), "{page:?}");
+        assert_eq!(stranger.get("/inbox/left").code, 200);
         for port in [node.submission, node.atrn] {
             let mut session = Secure::connect(port.expect("a port"));
             session.ask("EHLO customer.test");

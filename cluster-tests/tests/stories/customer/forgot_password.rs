@@ -33,6 +33,8 @@ pub(super) fn choose_address(page: &Page<'_>, elsewhere: &Mailbox) {
     for (address, password) in [(JOE, PASSWORD), (HOME, "not her password")] {
         propose(address, password);
         page.expect("Nothing was changed");
+        let typed = page.run("return document.querySelector('[name=address]').value");
+        assert_eq!(typed, address);
     }
     for (earlier, address) in [FORMER, HOME].into_iter().enumerate() {
         propose(address, PASSWORD);
@@ -74,6 +76,10 @@ pub(super) fn reset(
     page.fill("input[name=name]", NAME);
     page.press("Send me a link");
     page.expect("Check your mail");
+    assert!(
+        page.url().ends_with("?asked=true"),
+        "a reload would ask again"
+    );
     let mail = elsewhere.wait_for(4).remove(3);
     assert!(mail.to == [HOME] && mail.from.is_empty(), "{mail:?}");
     let secret = behind(&mail, "/reset?link=");
@@ -83,10 +89,11 @@ pub(super) fn reset(
     let stranger = web(sandbox, "n2");
     let ask = |name: &str| {
         let reply = stranger.send_form("/forgot", &[("name", name)]);
-        (reply.code, reply.body)
+        let location = reply.head.lines().find(|it| it.starts_with("location"));
+        (reply.code, format!("{location:?} {}", reply.body))
     };
     let unknown = ask("eve@example.test");
-    assert_eq!(unknown.0, 200);
+    assert_eq!(unknown.0, 303);
     for _ in 0..30 {
         assert_eq!(ask(NAME), unknown);
     }

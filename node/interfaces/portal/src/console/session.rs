@@ -6,39 +6,35 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
-use holdfast_ledger::customers::account::{Account, AccountChange};
-use holdfast_ledger::{Command, Role, query};
+use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::{Role, query};
 use holdfast_mail::Advised;
 use holdfast_operations::Person;
+use holdfast_operations::accounts::sign_out::{self, SignedOut};
 use holdfast_operations::accounts::{
     Attempt, Interface, NotSignedIn, SESSION_TIME, Session, SessionKey,
 };
-use holdfast_operations::audit::commit;
-use tokio::time::Instant;
 
+use super::Console;
 use super::page::{Answer, Refusal, render};
 use super::single_sign_on::Issuer;
-use super::{Console, actions};
+use crate::customer::account::sign_in::refusal;
+use crate::customer::account::sign_out::{NEXT_PATH, confirmation};
 use crate::sandbox;
 use crate::web::cost::Party;
-use crate::web::{Client, Fields, Problem, cookie};
+use crate::web::{Client, Fields, Problem, cookie, set_cookie};
 
 /// Browsers send a host's cookies to all its ports, so the name and the signing key differ from the portal's.
 const COOKIE: &str = "__Host-holdfast-console";
-
-/// How long a sign-out may wait for a quorum.
-const SIGN_OUT_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// An operator with a valid session.
 pub(super) struct SignedIn {
     pub(super) session: Session,
     /// The node that answers.
     pub(super) node: String,
-    /// The result of the action that has led to this request.
-    pub(super) confirmation: Option<&'static str>,
     pub(super) has_issuer: bool,
     client: Client,
 }
@@ -51,19 +47,8 @@ pub(super) struct Posted {
 
 #[derive(Template)]
 #[template(path = "console/sign_in.html")]
-struct Page<'a> {
-    name: &'a str,
-    problem: String,
+struct Page {
     company_url: Option<String>,
-}
-
-fn page(console: &Console, name: &str, problem: String) -> Answer {
-    let company_url = console.issuer.as_ref().map(Issuer::sign_in_url);
-    render(&Page {
-        name,
-        problem,
-        company_url,
-    })
 }
 
 fn is_admitted(account: &Account) -> bool {
@@ -92,7 +77,6 @@ impl SignedIn {
         Ok(Self {
             session: session.ok_or(Problem::NotSignedIn)?,
             node: console.cluster.me().name.clone(),
-            confirmation: parts.uri.query().and_then(actions::confirmation),
             has_issuer: issuer.is_some(),
             client: Client::from_parts(parts)?,
         })
@@ -180,7 +164,8 @@ pub(super) async fn form(
     if who.is_ok() {
         return Ok(Redirect::to("/").into_response());
     }
-    page(&console, "", String::new())
+    let company_url = console.issuer.as_ref().map(Issuer::sign_in_url);
+    render(&Page { company_url })
 }
 
 pub(super) async fn sign_in(
@@ -189,9 +174,8 @@ pub(super) async fn sign_in(
     fields: Result<Fields, Problem>,
 ) -> Answer {
     let fields = fields?;
-    let name = fields.get("name");
     let attempt = Attempt {
-        name,
+        name: fields.get("name"),
         password: fields.exact("password"),
         code: fields.get("code"),
         from,
@@ -201,18 +185,11 @@ pub(super) async fn sign_in(
         .authenticator
         .sign_in(&console.cluster, &attempt)
         .await;
-    let error = match account {
-        Ok(account) if is_admitted(&account) => return begin(&console, &account),
-        Ok(_) => NotSignedIn::Wrong,
-        Err(error) => error,
-    };
-    let status = match error {
-        NotSignedIn::Wrong => StatusCode::UNAUTHORIZED,
-        NotSignedIn::TooOften => StatusCode::TOO_MANY_REQUESTS,
-        NotSignedIn::Unable(_) => StatusCode::SERVICE_UNAVAILABLE,
-    };
-    let problem = error.to_string();
-    Ok((status, page(&console, name, problem)?).into_response())
+    match account {
+        Ok(account) if is_admitted(&account) => begin(&console, &account),
+        Ok(_) => Ok(refusal(&NotSignedIn::Wrong)),
+        Err(error) => Ok(refusal(&error)),
+    }
 }
 
 pub(super) async fn of_sandbox(
@@ -230,31 +207,28 @@ fn begin(console: &Console, account: &Account) -> Answer {
 }
 
 pub(super) fn with_session(text: &str) -> Response {
-    with_cookie(text, SESSION_TIME, Redirect::to("/"))
+    (set_cookie(COOKIE, text, SESSION_TIME), Redirect::to("/")).into_response()
 }
 
-/// Ends all sessions of the account. This browser's cookie is deleted even if the cluster has no quorum.
-pub(super) async fn sign_out(State(console): State<Arc<Console>>, posted: Posted) -> Response {
-    let person = posted.who.person();
-    let command = Command::OfAccount {
-        name: person.who.clone(),
-        change: AccountChange::SignOut,
+/// This works also without a quorum, and at a node that is behind.
+pub(super) async fn sign_out(
+    State(console): State<Arc<Console>>,
+    headers: HeaderMap,
+    who: Result<SignedIn, Refusal>,
+    posted: Result<Posted, Refusal>,
+) -> Answer {
+    let signed_out = match who {
+        Ok(_) => {
+            let who = posted?.who;
+            sign_out::of_account(&console.cluster, &who.person(), &who.session).await
+        }
+        // A form of another site comes without the cookie, and must not delete it.
+        Err(_) if cookie(&headers, COOKIE).is_none() => {
+            return Ok(Redirect::to(NEXT_PATH).into_response());
+        }
+        // The session has ended, or is newer than this node's state.
+        Err(_) => SignedOut::InThisBrowser,
     };
-    let until = Instant::now() + SIGN_OUT_TIME_MAX;
-    let why = match commit(&console.cluster, person.gives(command), until).await {
-        Ok(_) => return with_cookie("", Duration::ZERO, Redirect::to("/sign-in")),
-        Err(error) => error.why,
-    };
-    let text = format!(
-        "This browser is signed out, but the account's other sessions may still be active: {why}"
-    );
-    let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text);
-    with_cookie("", Duration::ZERO, refusal)
-}
-
-fn with_cookie(text: &str, life: Duration, answer: impl IntoResponse) -> Response {
-    let seconds = life.as_secs();
-    let cookie =
-        format!("{COOKIE}={text}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}");
-    ([(header::SET_COOKIE, cookie)], answer).into_response()
+    let deletion = set_cookie(COOKIE, "", Duration::ZERO);
+    Ok((deletion, confirmation(signed_out)).into_response())
 }

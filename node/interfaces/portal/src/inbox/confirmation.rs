@@ -17,7 +17,8 @@ use super::Visitor;
 use super::visitor::inbox_of;
 use crate::Portal;
 use crate::customer::session::Fields;
-use crate::page::{Frame, Problem, render};
+use crate::page::{Frame, Problem, render, with_parameter};
+use crate::web::Done;
 
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
@@ -72,7 +73,8 @@ pub(super) async fn by_code(
     {
         confirm(&portal, domain, &inbox, address, code::hash(&request.code)).await?;
     }
-    ask(State(portal), Query(request)).await
+    let page = with_parameter("/inbox/confirm", "address", &request.address);
+    Ok(Redirect::to(&with_parameter(&page, "code", &request.code)).into_response())
 }
 
 pub(super) async fn by_visitor(
@@ -81,19 +83,19 @@ pub(super) async fn by_visitor(
     fields: Fields,
 ) -> Result<Response, Problem> {
     visitor.check_form(&fields)?;
-    // The address may have changed since the page was shown.
-    let address = unconfirmed_address(&portal, &visitor.inbox);
-    if let Some(address) = address.filter(|it| to_unicode(it) == fields.get("private")) {
-        confirm(
-            &portal,
-            visitor.domain.clone(),
-            &visitor.inbox,
-            address,
-            visitor.key.hash,
-        )
-        .await?;
+    let shown = fields.get("private");
+    let private = visitor.inbox.private.as_ref();
+    if private.is_none_or(|it| to_unicode(&it.address) != shown) {
+        return Err(Problem::stale_page());
     }
-    Ok(Redirect::to(&visitor.frame().link("/inbox")).into_response())
+    if let Some(address) = unconfirmed_address(&portal, &visitor.inbox) {
+        let (domain, hash) = (visitor.domain.clone(), visitor.key.hash);
+        confirm(&portal, domain, &visitor.inbox, address, hash).await?;
+    }
+    let done = Done::at(visitor.frame().link("/inbox"));
+    Ok(done
+        .saying(format!("{shown} was confirmed."))
+        .into_response())
 }
 
 /// The private address, if its user can confirm it.

@@ -1,5 +1,5 @@
-//! Signs a person in to an inbox, and out of it. A link, or an address with its code, works once. Only a POST uses it
-//! up, because mail scanners open links.
+//! Signs a person in to an inbox. A link, or an address with its code, works once. Only a POST uses it up,
+//! because mail scanners open links.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_context::history;
-use holdfast_ledger::customers::inbox::GUESSES_MAX;
+use holdfast_ledger::customers::inbox::{GUESSES_MAX, UNUSED_REQUESTS_MAX};
 use holdfast_ledger::query::GuessedKey;
 use holdfast_ledger::{Command, Refusal, query};
 use holdfast_mail::Domain;
@@ -24,7 +24,7 @@ use crate::Portal;
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, render, with_parameter};
 use crate::single_sign_on::forward;
-use crate::web::Client;
+use crate::web::{Client, Done};
 
 /// A failed sign-in takes at least this long, so that the search for an alias does not reveal which mailboxes exist.
 const FAILURE_TIME: Duration = Duration::from_millis(250);
@@ -56,9 +56,7 @@ pub(super) struct Link {
     address: String,
     code: String,
     ended: bool,
-    /// The person has asked for a link by mail.
-    asked: bool,
-    /// The person has used the company's sign-in, or has tried to.
+    /// The person has tried the company's sign-in.
     company: bool,
 }
 
@@ -249,9 +247,9 @@ pub(super) async fn request_link(
     State(portal): State<Arc<Portal>>,
     client: Client,
     fields: Fields,
-) -> Redirect {
+) -> Done {
     let typed = String::from_iter(fields.get("address").chars().take(ADDRESS_CHARACTERS_MAX));
-    let next = with_parameter("/inbox/enter?asked=true", "address", &typed);
+    let next = with_parameter("/inbox/enter", "address", &typed);
     spawn(async move {
         if let Err(problem) = mail_link(&portal, &typed, client).await {
             tracing::info!(
@@ -260,7 +258,11 @@ pub(super) async fn request_link(
             );
         }
     });
-    Redirect::to(&next)
+    Done::at(next).saying(format!(
+        "If your company’s server is down and you have confirmed a private address, a link is on its way there. \
+         No new link comes while {UNUSED_REQUESTS_MAX} that you have asked for are unused: open one of those. \
+         If you find none, ask your administrator."
+    ))
 }
 
 async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<(), Problem> {
@@ -292,37 +294,6 @@ async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<
     )
     .await?;
     Ok(())
-}
-
-#[derive(Template)]
-#[template(path = "inbox/sign_out.html")]
-struct Leave {
-    frame: Frame,
-    has_link: bool,
-}
-
-pub(super) async fn ask_to_leave(visitor: Visitor) -> Result<Response, Problem> {
-    render(&Leave {
-        frame: visitor.frame(),
-        has_link: visitor.key.issuer.is_none(),
-    })
-}
-
-/// Signs out and revokes the link, so that a cookie left on a borrowed machine is worthless.
-pub(super) async fn leave(
-    State(portal): State<Arc<Portal>>,
-    visitor: Visitor,
-    fields: Fields,
-) -> Result<Response, Problem> {
-    visitor.check_form(&fields)?;
-    let revoke = Command::RevokeInboxKeys {
-        domain: visitor.domain.clone(),
-        name: visitor.inbox.name.clone(),
-        hashes: vec![visitor.key.hash],
-    };
-    portal.change_unaudited(revoke).await?;
-    note(&portal, &visitor, history::LINK_REVOKED);
-    Ok(visitor.sign_out())
 }
 
 pub(super) fn note(portal: &Portal, visitor: &Visitor, kind: &str) {

@@ -1,10 +1,12 @@
-//! Extracts the client's IP address and cookies from a request.
+//! Extracts the client's IP address and cookies from a request, and sets cookies.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, HeaderName, header};
+use axum::response::AppendHeaders;
 
 use super::Problem;
 
@@ -34,6 +36,16 @@ pub(crate) fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str
         .flat_map(|value| value.split(';'))
         .filter_map(|pair| pair.trim().split_once('='))
         .find_map(|(name, value)| (name == wanted).then_some(value))
+}
+
+pub(crate) type SetCookie = AppendHeaders<[(HeaderName, String); 1]>;
+
+/// A `life` of zero deletes the cookie.
+pub(crate) fn set_cookie(name: &str, value: &str, life: Duration) -> SetCookie {
+    let seconds = life.as_secs();
+    let cookie =
+        format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={seconds}");
+    AppendHeaders([(header::SET_COOKIE, cookie)])
 }
 
 #[cfg(test)]

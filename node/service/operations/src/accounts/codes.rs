@@ -7,7 +7,7 @@ use totp_rs::{Builder, Secret, Totp};
 use crate::Error;
 
 /// Bytes of a secret: 160 bits, as RFC 4226 section 4 recommends.
-const SECRET_BYTES: usize = 20;
+pub(super) const SECRET_BYTES: usize = 20;
 
 /// A new secret for an authenticator. It takes effect only when the person has entered a first code.
 pub struct Enrolment {
@@ -25,7 +25,7 @@ impl Enrolment {
         Ok(Self::from_secret(secret, account, issuer))
     }
 
-    /// The enrolment for a secret that [`Self::new`] has generated before.
+    /// The enrolment for a secret that exists already.
     pub fn from_secret(secret: Vec<u8>, account: &str, issuer: &str) -> Self {
         let text = Secret::new(secret.clone().into()).to_base32();
         // Account names have no other characters to escape (see `is_account_name`).

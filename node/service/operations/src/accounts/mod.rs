@@ -17,6 +17,7 @@ pub mod operator_token;
 mod password;
 pub mod reset;
 mod session;
+pub mod sign_out;
 mod token;
 
 use std::net::IpAddr;

@@ -14,6 +14,7 @@ use holdfast_ledger::issuer::{IssuerId, Link};
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Timestamp;
 
+use super::codes::SECRET_BYTES;
 use super::linked::Linked;
 
 /// The lifetime of a session: a working day.
@@ -181,6 +182,12 @@ impl SessionKey {
     /// Returns the text that [`Self::begin_inbox`] has sealed, and the session's CSRF token.
     pub fn read_inbox(&self, session: &str) -> Option<(String, String)> {
         Some((self.open_text(INBOX, session)?, self.form_key(session)))
+    }
+
+    /// The secret for an authenticator that this session is offered in the setup with this random id.
+    pub fn offered_secret(&self, session: &Session, setup: u128) -> Vec<u8> {
+        let hash = self.hash(&format!("second factor {setup}"), session.text.as_bytes());
+        hash.as_bytes().iter().copied().take(SECRET_BYTES).collect()
     }
 
     fn form_key(&self, session: &str) -> String {

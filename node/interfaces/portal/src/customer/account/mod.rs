@@ -1,40 +1,46 @@
-//! The page of the account: password, second factor and tokens.
+//! The page of the account: its password and its tokens.
 
 pub(crate) mod join;
 pub(crate) mod recovery;
 pub(crate) mod reset;
+pub(crate) mod second_factor;
 pub(crate) mod sign_in;
 pub(crate) mod sign_in_link;
+pub(crate) mod sign_out;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use axum::extract::{Query, State};
-use axum::response::{IntoResponse, Redirect, Response};
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use holdfast_cluster::now;
 use holdfast_ledger::customers::account::{AccessToken, Account, AccountChange, Scopes};
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Timestamp;
 use holdfast_operations::accounts::reset::effects::ResetEffects;
 use holdfast_operations::accounts::{
-    Attempt, Enrolment, Interface, NewToken, PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN, code_fits,
+    Attempt, Interface, NewToken, PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN,
 };
-use qrcode::QrCode;
-use qrcode::render::svg;
 
 use super::session::{Posted, SignedIn};
 use crate::Portal;
 use crate::page::{Frame, Problem, render};
-use crate::web::filters;
+use crate::web::outcome::carried;
+use crate::web::{Done, filters};
+
+const PATH: &str = "/account";
 
 /// The longest life of a token that a customer makes.
 const TOKEN_DAYS_MAX: u64 = 366;
 
 /// How long the page lists the effects of a reset. The holder may sign in days after an operator's reset.
 const RESET_SHOWN_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// What a form carries to the page: that the password was changed or reset, or a new token behind this prefix.
+const CHANGED: &str = "changed";
+const RESET: &str = "reset";
+const TOKEN: &str = "token:";
 
 #[derive(Template)]
 #[template(path = "customer/account/account.html")]
@@ -53,79 +59,40 @@ struct Page {
     signed_in_at: Option<Timestamp>,
     signed_in_from: String,
     tokens: Vec<AccessToken>,
-    /// The result of the last form.
-    notice: &'static str,
-    /// A new token. It is shown only once.
-    new_token: String,
-    /// A new TOTP secret that the customer has not confirmed yet.
-    offer: Option<TotpOffer>,
+    /// It is shown only once.
+    new_token: Option<String>,
     password_min: usize,
-}
-
-struct TotpOffer {
-    text: String,
-    secret: String,
-    picture: String,
-}
-
-#[derive(serde::Deserialize)]
-pub(crate) struct Parameters {
-    #[serde(default)]
-    done: String,
-}
-
-impl Page {
-    fn new(who: &SignedIn, account: &Account) -> Self {
-        Self {
-            frame: Frame::new(who, "", "account"),
-            has_new_password: false,
-            is_change: false,
-            reset: None,
-            recovery_address: account.reset_address.clone(),
-            is_linked: who.session.link.is_some(),
-            has_totp: account.second_factor.is_some(),
-            signed_in_at: account.signed_in_at,
-            signed_in_from: account.signed_in_from.clone(),
-            tokens: account.tokens.clone(),
-            notice: "",
-            new_token: String::new(),
-            offer: None,
-            password_min: PASSWORD_BYTES_MIN,
-        }
-    }
 }
 
 pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
-    Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
-    let mut page = Page::new(&who, &who.session.account);
-    page.has_new_password =
-        matches!(parameters.done.as_str(), "password" | "reset") && !page.is_linked;
-    page.is_change = parameters.done == "password";
-    let account = &who.session.account;
-    let is_recent = |at: &Timestamp| portal.cluster.time().since(*at) < RESET_SHOWN_FOR;
-    if let Some(at) = account
-        .reset_at
-        .filter(is_recent)
-        .filter(|_| !page.is_linked)
-    {
-        page.reset = Some((
+    let carried = carried().unwrap_or_default();
+    let (account, is_linked) = (&who.session.account, who.session.link.is_some());
+    let is_shown =
+        |at: &Timestamp| !is_linked && portal.cluster.time().since(*at) < RESET_SHOWN_FOR;
+    let reset = match account.reset_at.filter(is_shown) {
+        Some(at) => Some((
             at,
             ResetEffects::read(&portal.cluster, &account.name).await?,
-        ));
-    }
-    page.notice = match parameters.done.as_str() {
-        "password" => "Your password was changed. All other browsers were signed out.",
-        "reset" => "Your new password is set. All other browsers were signed out.",
-        "codes-on" => "From now on, you need a code when you sign in.",
-        "codes-off" => "You no longer need a code when you sign in.",
-        "unlinked" => "Your account was unlinked. All other browsers were signed out.",
-        "removed" => "The token was removed. No program can use it any more.",
-        _ => "",
+        )),
+        None => None,
     };
-    render(&page)
+    render(&Page {
+        frame: Frame::new(&who, "", "account"),
+        has_totp: account.second_factor.is_some(),
+        is_linked,
+        has_new_password: [CHANGED, RESET].contains(&carried.as_str()) && !is_linked,
+        is_change: carried == CHANGED,
+        reset,
+        recovery_address: account.reset_address.clone(),
+        signed_in_at: account.signed_in_at,
+        signed_in_from: account.signed_in_from.clone(),
+        tokens: account.tokens.clone(),
+        new_token: carried.strip_prefix(TOKEN).map(str::to_owned),
+        password_min: PASSWORD_BYTES_MIN,
+    })
 }
 
 fn attempt(posted: &Posted) -> Attempt<'_> {
@@ -176,65 +143,9 @@ pub(crate) async fn password(
         password: hash,
     };
     portal.change(&posted.who.person(), command).await?;
-    back(&portal, &proved, "password")
-}
-
-/// Manages the second factor: offers a TOTP secret, enables it after a correct code, or disables it.
-pub(crate) async fn codes(
-    State(portal): State<Arc<Portal>>,
-    posted: Posted,
-) -> Result<Response, Problem> {
-    match posted.fields.get("do") {
-        "offer" => offer(&posted.who, None),
-        "on" => {
-            let secret = URL_SAFE_NO_PAD
-                .decode(posted.fields.get("secret"))
-                .map_err(|_| Problem::damaged_form())?;
-            if code_fits(&secret, posted.fields.get("code")).is_none() {
-                return offer(&posted.who, Some(secret));
-            }
-            // The code is from the new authenticator. It is used up now, so a person who saw it cannot sign in with it.
-            let attempt = attempt(&posted);
-            let enrolled = portal
-                .authenticator
-                .enrol(&portal.cluster, &attempt, &secret);
-            enrolled.await?;
-            let on = AccountChange::SecondFactor(Some(secret));
-            change(&portal, &posted.who, on).await?;
-            back(&portal, &posted.who.session.account, "codes-on")
-        }
-        "off" => {
-            confirm(&portal, &posted).await?;
-            change(&portal, &posted.who, AccountChange::SecondFactor(None)).await?;
-            back(&portal, &posted.who.session.account, "codes-off")
-        }
-        _ => Err(Problem::NotFound),
-    }
-}
-
-fn offer(who: &SignedIn, secret: Option<Vec<u8>>) -> Result<Response, Problem> {
-    let account = &who.session.account;
-    let again = secret.is_some();
-    let mut page = Page::new(who, account);
-    let offered = match secret {
-        Some(secret) => Enrolment::from_secret(secret, &account.name, page.frame.provider()),
-        None => Enrolment::new(&account.name, page.frame.provider())?,
-    };
-    let code = QrCode::new(&offered.uri).map_err(Problem::unable)?;
-    let drawn = code
-        .render::<svg::Color<'_>>()
-        .min_dimensions(200, 200)
-        .build();
-    if again {
-        page.notice = "The code is wrong. Nothing was changed. Try again with the next code.";
-    }
-    let encoded = base64::engine::general_purpose::STANDARD.encode(drawn);
-    page.offer = Some(TotpOffer {
-        text: offered.text,
-        secret: URL_SAFE_NO_PAD.encode(&offered.secret),
-        picture: format!("data:image/svg+xml;base64,{encoded}"),
-    });
-    render(&page)
+    let done =
+        Done::at(PATH).saying("Your password was changed. All other browsers were signed out.");
+    renew_session(&portal, &proved, done.carrying(CHANGED))
 }
 
 pub(crate) async fn tokens(
@@ -245,10 +156,12 @@ pub(crate) async fn tokens(
     let account = &posted.who.session.account;
     if fields.get("do") == "remove" {
         let asked = fields.get("id");
-        let token = account.tokens.iter().find(|token| token.name() == asked);
-        let id = token.ok_or(Problem::NotFound)?.id;
-        change(&portal, &posted.who, AccountChange::RemoveToken(id)).await?;
-        return Ok(Redirect::to("/account?done=removed").into_response());
+        // Another tab may have removed it already.
+        if let Some(token) = account.tokens.iter().find(|token| token.name() == asked) {
+            change(&portal, &posted.who, AccountChange::RemoveToken(token.id)).await?;
+        }
+        let done = Done::at(PATH).saying("The token was removed. No program can use it any more.");
+        return Ok(done.into_response());
     }
     let scopes = Scopes::from_names(fields.all("scope"))
         .map_err(|word| Problem::Wrong(format!("{word:?} is not a permission of tokens")))?;
@@ -265,15 +178,13 @@ pub(crate) async fn tokens(
     let new = NewToken::draw(fields.get("label"), scopes, valid_for, now())?;
     let id = new.token.id;
     change(&portal, &posted.who, AccountChange::AddToken(new.token)).await?;
-    // Read the account again, so that the list shows the new token.
     let current = query::account(&portal.cluster.view(), &account.name)?;
-    let Some(current) = current.filter(|it| is_still_proved(account, it)) else {
+    if !current.is_some_and(|it| is_still_proved(account, &it)) {
         change(&portal, &posted.who, AccountChange::RemoveToken(id)).await?;
         return Err(Problem::NotSignedIn);
-    };
-    let mut page = Page::new(&posted.who, &current);
-    page.new_token = new.text;
-    render(&page)
+    }
+    let done = Done::at(PATH).carrying(format!("{TOKEN}{}", new.text));
+    Ok(done.into_response())
 }
 
 async fn change(portal: &Portal, who: &SignedIn, change: AccountChange) -> Result<(), Problem> {
@@ -283,16 +194,18 @@ async fn change(portal: &Portal, who: &SignedIn, change: AccountChange) -> Resul
     Ok(())
 }
 
-/// Returns to the account's page. The change has ended all sessions, so this browser gets a new one.
-/// That session has the whole account, so the caller must have checked the password of `proved`. A reset in the
-/// meantime leaves this browser signed out.
-pub(crate) fn back(portal: &Portal, proved: &Account, done: &str) -> Result<Response, Problem> {
-    let next = format!("/account?done={done}");
+/// Returns to the account's page, which shows `text`, with a [new session](renew_session).
+pub(crate) fn back(portal: &Portal, proved: &Account, text: &str) -> Result<Response, Problem> {
+    renew_session(portal, proved, Done::at(PATH).saying(text))
+}
+
+/// The change has ended all sessions, so this browser gets a new one. That session has the whole account, so the caller
+/// must have checked the password of `proved`. A reset in the meantime leaves this browser signed out.
+fn renew_session(portal: &Portal, proved: &Account, done: Done) -> Result<Response, Problem> {
     let current = query::account(&portal.cluster.view(), &proved.name)?;
-    match current.filter(|it| is_still_proved(proved, it)) {
-        Some(account) => sign_in::begin_session(portal, &account, &next),
-        None => Ok(Redirect::to(&next).into_response()),
-    }
+    let current = current.filter(|it| is_still_proved(proved, it));
+    let cookie = sign_in::session_cookie(portal, &current.ok_or(Problem::NotSignedIn)?)?;
+    Ok((cookie, done).into_response())
 }
 
 /// Whether a password that was right for `proved` still counts. A reset can arrive while a form is being handled.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{KvError, query};
 use holdfast_operations::accounts::reset;
 
@@ -27,9 +27,8 @@ struct Page {
     confirmed: Option<String>,
     unconfirmed: Option<String>,
     has_totp: bool,
-    /// Why the last form has changed nothing.
-    problem: Option<String>,
-    typed: String,
+    /// The addresses that "Remove my address" is about.
+    shown: String,
 }
 
 /// Whether the account can get a link. `None`: it cannot have a recovery address.
@@ -47,21 +46,11 @@ pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
 ) -> Result<Response, Problem> {
-    page(&portal, &who, None, "")
-}
-
-fn page(
-    portal: &Portal,
-    who: &SignedIn,
-    problem: Option<String>,
-    typed: &str,
-) -> Result<Response, Problem> {
     let account = &who.session.account;
-    let prepared = is_prepared(portal, &account.name)?;
+    let prepared = is_prepared(&portal, &account.name)?;
     render(&Page {
-        frame: Frame::new(who, "", "account"),
-        problem,
-        typed: typed.to_owned(),
+        frame: Frame::new(&who, "", "account"),
+        shown: addresses(account),
         is_offered: prepared.is_some(),
         is_linked: who.session.link.is_some(),
         is_usable: prepared == Some(true),
@@ -71,26 +60,15 @@ fn page(
     })
 }
 
+fn addresses(account: &Account) -> String {
+    let both = [&account.reset_address, &account.unconfirmed_reset_address];
+    Vec::from_iter(both.into_iter().flatten().map(String::as_str)).join(" ")
+}
+
 pub(crate) async fn change(
     State(portal): State<Arc<Portal>>,
     posted: Posted,
 ) -> Result<Response, Problem> {
-    match apply(&portal, &posted).await {
-        Ok(()) => Ok(Redirect::to(PATH).into_response()),
-        Err(Problem::Wrong(why)) => {
-            let page = page(
-                &portal,
-                &posted.who,
-                Some(why),
-                posted.fields.get("address"),
-            )?;
-            Ok((StatusCode::UNPROCESSABLE_ENTITY, page).into_response())
-        }
-        Err(other) => Err(other),
-    }
-}
-
-async fn apply(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
     let resets = portal
         .resets
         .as_ref()
@@ -101,7 +79,7 @@ async fn apply(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
     match posted.fields.get("do") {
         "set" => {
             let address = reset::address(posted.fields.get("address"))?;
-            confirm(portal, posted).await?;
+            confirm(&portal, &posted).await?;
             resets.propose_address(&person, account, &address).await?;
         }
         "confirm" => {
@@ -109,10 +87,13 @@ async fn apply(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
             resets.confirm_address(&person, account, code).await?;
         }
         "remove" => {
-            confirm(portal, posted).await?;
+            if posted.fields.get("shown") != addresses(account) {
+                return Err(Problem::stale_page());
+            }
+            confirm(&portal, &posted).await?;
             resets.remove_address(&person, account).await?;
         }
         _ => return Err(Problem::damaged_form()),
     }
-    Ok(())
+    Ok(Redirect::to(PATH).into_response())
 }

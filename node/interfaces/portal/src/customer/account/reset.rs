@@ -6,16 +6,15 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use holdfast_ledger::customers::account::Account;
+use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::customers::account::reset::LINK_TIME;
 use holdfast_operations::accounts::reset::NewPassword;
 use holdfast_operations::accounts::{NotSignedIn, PASSWORD_BYTES_MIN};
 
-use super::{new_password, sign_in};
+use super::{PATH, RESET, new_password, sign_in};
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, render};
-use crate::web::filters;
+use crate::web::{Done, Refused, filters};
 use crate::{Client, Portal};
 
 #[derive(Clone, Copy)]
@@ -40,7 +39,6 @@ struct PasswordPage {
     frame: Frame,
     name: String,
     has_totp: bool,
-    is_code_wrong: bool,
     password_min: usize,
 }
 
@@ -50,8 +48,21 @@ pub(crate) struct Link {
     link: String,
 }
 
-pub(crate) async fn forgot(State(portal): State<Arc<Portal>>) -> Result<Response, Problem> {
-    forgot_page(portal.resets.as_ref().map_or(Stage::Off, |_| Stage::Asking))
+#[derive(serde::Deserialize)]
+pub(crate) struct Progress {
+    #[serde(default)]
+    asked: bool,
+}
+
+pub(crate) async fn forgot(
+    State(portal): State<Arc<Portal>>,
+    Query(Progress { asked }): Query<Progress>,
+) -> Result<Response, Problem> {
+    forgot_page(match portal.resets {
+        None => Stage::Off,
+        Some(_) if asked => Stage::Asked,
+        Some(_) => Stage::Asking,
+    })
 }
 
 pub(crate) async fn request(
@@ -61,7 +72,7 @@ pub(crate) async fn request(
 ) -> Result<Response, Problem> {
     let resets = portal.resets.as_ref().ok_or(Problem::NotFound)?;
     resets.request(fields.get("name"), from)?;
-    forgot_page(Stage::Asked)
+    Ok(Redirect::to("/forgot?asked=true").into_response())
 }
 
 pub(crate) async fn ask(
@@ -69,10 +80,15 @@ pub(crate) async fn ask(
     Query(Link { link }): Query<Link>,
 ) -> Result<Response, Problem> {
     let resets = portal.resets.as_ref().ok_or(Problem::NotFound)?;
-    match resets.account_of(&link)? {
-        Some(account) => password_page(account, false),
-        None => link_ended(),
-    }
+    let Some(account) = resets.account_of(&link)? else {
+        return link_ended();
+    };
+    render(&PasswordPage {
+        frame: Frame::anonymous(),
+        has_totp: account.second_factor.is_some(),
+        name: account.name,
+        password_min: PASSWORD_BYTES_MIN,
+    })
 }
 
 pub(crate) async fn submit(
@@ -91,15 +107,16 @@ pub(crate) async fn submit(
     let checked =
         NewPassword::checked(cluster, &portal.authenticator, &account, new, code, from).await;
     if matches!(checked, Err(NotSignedIn::Wrong)) {
-        return Ok((StatusCode::UNAUTHORIZED, password_page(account, true)?).into_response());
+        let text = "The code is wrong or was used before, or there were too many attempts. After too many attempts, \
+                    wait 15 minutes.";
+        return Ok(Refused::new(StatusCode::UNAUTHORIZED, text).into_response());
     }
     let password = checked?;
     let changed = resets.set_password(&account, &link, password, from).await?;
-    sign_in::begin_session(
-        &portal,
-        &changed.ok_or(Problem::NotSignedIn)?,
-        "/account?done=reset",
-    )
+    let cookie = sign_in::session_cookie(&portal, &changed.ok_or(Problem::NotSignedIn)?)?;
+    let done =
+        Done::at(PATH).saying("Your new password is set. All other browsers were signed out.");
+    Ok((cookie, done.carrying(RESET)).into_response())
 }
 
 fn forgot_page(stage: Stage) -> Result<Response, Problem> {
@@ -112,14 +129,4 @@ fn forgot_page(stage: Stage) -> Result<Response, Problem> {
 
 fn link_ended() -> Result<Response, Problem> {
     Ok((StatusCode::GONE, forgot_page(Stage::LinkEnded)?).into_response())
-}
-
-fn password_page(account: Account, is_code_wrong: bool) -> Result<Response, Problem> {
-    render(&PasswordPage {
-        frame: Frame::anonymous(),
-        has_totp: account.second_factor.is_some(),
-        name: account.name,
-        is_code_wrong,
-        password_min: PASSWORD_BYTES_MIN,
-    })
 }

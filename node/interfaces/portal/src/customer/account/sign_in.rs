@@ -1,27 +1,25 @@
-//! Signs an account in and out.
+//! Signs an account in.
 
 use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Query, Request, State};
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
-use holdfast_ledger::Command;
-use holdfast_ledger::customers::account::{Account, AccountChange};
+use holdfast_ledger::customers::account::Account;
 use holdfast_operations::accounts::{Attempt, Interface, NotSignedIn, SESSION_TIME};
 
-use crate::customer::session::{COOKIE, Fields, Posted, SignedIn};
+use crate::customer::session::{COOKIE, Fields, SignedIn};
 use crate::page::{Frame, Problem, render};
+use crate::web::{Refused, SetCookie, set_cookie};
 use crate::{Client, Portal};
 
 #[derive(Template)]
 #[template(path = "customer/account/sign_in.html")]
 struct Page {
     frame: Frame,
-    name: String,
-    problem: String,
     next: String,
 }
 
@@ -61,15 +59,9 @@ pub(crate) async fn form(
     if who.is_ok() {
         return Ok(Redirect::to(safe_path(&wanted.next)).into_response());
     }
-    page(String::new(), String::new(), &wanted.next)
-}
-
-fn page(name: String, problem: String, next: &str) -> Result<Response, Problem> {
     render(&Page {
         frame: Frame::anonymous(),
-        name,
-        problem,
-        next: safe_path(next).to_owned(),
+        next: safe_path(&wanted.next).to_owned(),
     })
 }
 
@@ -85,27 +77,24 @@ pub(crate) async fn submit(
         from,
         interface: Interface::Customers,
     };
-    let account = match portal
+    match portal
         .authenticator
         .sign_in(&portal.cluster, &attempt)
         .await
     {
-        Ok(account) => account,
-        Err(error) => {
-            let status = match error {
-                NotSignedIn::Wrong => StatusCode::UNAUTHORIZED,
-                NotSignedIn::TooOften => StatusCode::TOO_MANY_REQUESTS,
-                NotSignedIn::Unable(_) => StatusCode::SERVICE_UNAVAILABLE,
-            };
-            let page = page(
-                attempt.name.to_owned(),
-                error.to_string(),
-                fields.get("next"),
-            )?;
-            return Ok((status, page).into_response());
-        }
+        Ok(account) => begin_session(&portal, &account, safe_path(fields.get("next"))),
+        Err(error) => Ok(refusal(&error)),
+    }
+}
+
+/// Shows the sign-in form again, in the portal or the console.
+pub(crate) fn refusal(error: &NotSignedIn) -> Response {
+    let status = match error {
+        NotSignedIn::Wrong => StatusCode::UNAUTHORIZED,
+        NotSignedIn::TooOften => StatusCode::TOO_MANY_REQUESTS,
+        NotSignedIn::Unable(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
-    begin_session(&portal, &account, safe_path(fields.get("next")))
+    Refused::new(status, error.to_string()).into_response()
 }
 
 pub(crate) fn begin_session(
@@ -113,43 +102,16 @@ pub(crate) fn begin_session(
     account: &Account,
     next: &str,
 ) -> Result<Response, Problem> {
-    with_session(&portal.session_key()?.begin(account, now()), next)
+    Ok((session_cookie(portal, account)?, Redirect::to(next)).into_response())
 }
 
-pub(crate) fn with_session(text: &str, next: &str) -> Result<Response, Problem> {
-    with_cookie(&cookie(text), next)
+pub(crate) fn with_session(text: &str, next: &str) -> Response {
+    (set_cookie(COOKIE, text, SESSION_TIME), Redirect::to(next)).into_response()
 }
 
-fn cookie(text: &str) -> String {
-    format!(
-        "{COOKIE}={text}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={}",
-        SESSION_TIME.as_secs()
-    )
-}
-
-/// Ends all sessions of the account, also in other browsers. The issuer of one domain may not end the sessions that
-/// have other domains, so a narrowed session only leaves this browser.
-pub(crate) async fn out(
-    State(portal): State<Arc<Portal>>,
-    posted: Posted,
-) -> Result<Response, Problem> {
-    if !posted.who.session.is_narrowed {
-        let name = posted.who.session.account.name.clone();
-        let change = AccountChange::SignOut;
-        let command = Command::OfAccount { name, change };
-        portal.change(&posted.who.person(), command).await?;
-    }
-    with_cookie(
-        &format!("{COOKIE}=; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age=0"),
-        "/",
-    )
-}
-
-fn with_cookie(cookie: &str, next: &str) -> Result<Response, Problem> {
-    let value = HeaderValue::from_str(cookie).map_err(Problem::unable)?;
-    let mut response = Redirect::to(next).into_response();
-    response.headers_mut().insert(header::SET_COOKIE, value);
-    Ok(response)
+pub(super) fn session_cookie(portal: &Portal, account: &Account) -> Result<SetCookie, Problem> {
+    let text = portal.session_key()?.begin(account, now());
+    Ok(set_cookie(COOKIE, &text, SESSION_TIME))
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub(crate) async fn enter(
 ) -> Result<Response, Problem> {
     let ended = || {
         Problem::Wrong(
-            "the link was already used, or has expired. Go back, and open the portal again"
+            "the link was already used, or has expired. Open the portal again from your provider’s site"
                 .to_owned(),
         )
     };
