@@ -29,6 +29,8 @@ pub(crate) struct Tab {
     from: IpAddr,
     to: SocketAddr,
     cookie: String,
+    /// The cookie that the last form has set for the next page.
+    confirmation: String,
     idle: Option<Connection>,
 }
 
@@ -38,6 +40,7 @@ impl Tab {
             from,
             to,
             cookie: String::new(),
+            confirmation: String::new(),
             idle: None,
         }
     }
@@ -82,8 +85,8 @@ impl Tab {
     /// Returns when the answer begins. Like a browser, it repeats a request only if the node has closed an idle
     /// connection.
     fn send(&mut self, head: &str, body: &[&[u8]], pace: Pace<'_>) -> io::Result<Connection> {
-        let Self { to, cookie, .. } = &*self;
-        let head = format!("{head}\r\nHost: {to}\r\nCookie: {cookie}\r\n\r\n");
+        let (to, cookie, confirmation) = (self.to, &self.cookie, &self.confirmation);
+        let head = format!("{head}\r\nHost: {to}\r\nCookie: {cookie}; {confirmation}\r\n\r\n");
         let mut send_over = |mut connection: Connection| -> io::Result<Connection> {
             let out = connection.get_mut();
             out.write_all(head.as_bytes())?;
@@ -122,6 +125,9 @@ impl Tab {
         }
         if let Some(cookie) = reply.cookie() {
             cookie.clone_into(&mut self.cookie);
+        }
+        if let Some(cookie) = reply.confirmation() {
+            cookie.clone_into(&mut self.confirmation);
         }
         self.idle = Some(from);
         Ok((reply, content))

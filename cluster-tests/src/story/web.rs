@@ -11,6 +11,9 @@ use serde_json::Value;
 
 use super::secure::{Ended, Secure};
 
+/// The cookie that takes the confirmation of a form to the next page.
+const CONFIRMATION: &str = "__Host-holdfast-done=";
+
 /// A client.
 #[derive(Clone, Debug)]
 pub struct Web {
@@ -44,16 +47,34 @@ impl Reply {
     }
 
     /// The value of the first header with this name.
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         let mut headers = self.head.lines().filter_map(|line| line.split_once(':'));
         let (_, value) = headers.find(|(found, _)| found.eq_ignore_ascii_case(name))?;
         Some(value.trim())
     }
 
-    /// The cookie that the answer sets: `NAME=VALUE`.
+    fn cookies(&self) -> impl Iterator<Item = &str> {
+        let headers = self.head.lines().filter_map(|line| line.split_once(':'));
+        let cookies = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
+        cookies.filter_map(|(_, value)| value.trim().split(';').next())
+    }
+
+    /// The cookie that the answer sets, apart from a confirmation: `NAME=VALUE`.
     pub fn cookie(&self) -> Option<&str> {
-        let (cookie, _) = self.header("set-cookie")?.split_once(';')?;
-        Some(cookie)
+        self.cookies().find(|it| !it.starts_with(CONFIRMATION))
+    }
+
+    /// The cookie with the confirmation. Its value is empty if the answer deletes it.
+    pub fn confirmation(&self) -> Option<&str> {
+        self.cookies().find(|it| it.starts_with(CONFIRMATION))
+    }
+
+    /// The text of the page's confirmation or error. Empty: it has none.
+    pub fn outcome(&self) -> String {
+        let (_, rest) = self.body.split_once("id=\"outcome\"").unwrap_or_default();
+        let mut texts = rest.split('<').filter_map(|tag| tag.split_once('>'));
+        let text = texts.find_map(|(_, text)| Some(text.trim()).filter(|it| !it.is_empty()));
+        unescaped(text.unwrap_or_default())
     }
 
     /// The value of the page's first field with this name.
@@ -64,15 +85,19 @@ impl Reply {
         let found = self.body.split_once(&format!("name=\"{name}\" value=\""));
         let value = found.and_then(|(_, rest)| rest.split('"').next());
         let value = value.ok_or_else(|| format!("no field {name}: {self:?}"))?;
-        let unescape = |text: String, sign: u8| {
-            text.replace(&format!("&#{sign};"), &char::from(sign).to_string())
-        };
-        Ok(b"\"'<>&".iter().copied().fold(value.to_owned(), unescape))
+        Ok(unescaped(value))
     }
 
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("no JSON: {self:?}"))
     }
+}
+
+/// Undoes the escaping of a template.
+pub fn unescaped(html: &str) -> String {
+    let unescape =
+        |text: String, sign: u8| text.replace(&format!("&#{sign};"), &char::from(sign).to_string());
+    b"\"'<>&".iter().copied().fold(html.to_owned(), unescape)
 }
 
 /// A page that stays open until this is dropped.
@@ -132,6 +157,14 @@ impl Web {
         self
     }
 
+    /// The same browser, when its page at `path` makes the request.
+    #[must_use]
+    pub fn on_page(&self, path: &str) -> Self {
+        let (mut web, to) = (self.clone(), self.to);
+        web.who += &format!("Referer: https://{to}{path}\r\nSec-Fetch-Site: same-origin\r\n");
+        web
+    }
+
     /// Signs in, as a browser does.
     #[must_use]
     pub fn sign_in(self, name: &str, password: &str) -> Self {
@@ -160,6 +193,25 @@ impl Web {
 
     pub fn send_form(&self, path: &str, fields: &[(&str, &str)]) -> Reply {
         self.send("POST", path, FORM, &encoded(fields))
+    }
+
+    /// Sends a form, and returns the page that the browser shows next.
+    pub fn submit(&self, path: &str, fields: &[(&str, &str)]) -> Reply {
+        self.follow(&self.send_form(path, fields))
+    }
+
+    /// Follows a redirect, with the cookies that it sets. Any other reply is returned as it is.
+    pub fn follow(&self, reply: &Reply) -> Reply {
+        let Some(to) = reply.header("location") else {
+            return reply.clone();
+        };
+        // The first cookie with a name counts.
+        let cookies = reply.cookies().map(|it| format!("Cookie: {it}\r\n"));
+        let web = Self {
+            who: String::from_iter(cookies) + &self.who,
+            ..self.clone()
+        };
+        web.get(to.split('#').next().unwrap_or_default())
     }
 
     /// Uploads a table of a domain's people, and saves the proposal. People who are missing in it are removed.
@@ -192,7 +244,7 @@ impl Web {
             ("remove_missing", "yes"),
         ];
         match self.try_send_form(&path, &[&fields, answers].concat())? {
-            saved if saved.code == 303 && saved.head.contains("/inboxes?") => Ok(()),
+            saved if saved.code == 303 && saved.confirmation().is_some() => Ok(()),
             other => Err(format!("{other:?}")),
         }
     }

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
-use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Received, send, unquoted};
+use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Page, Received, send, unquoted};
 use serde_json::json;
 
 use super::portal::{Api, LAPTOP, PHONE};
@@ -37,6 +37,43 @@ pub(crate) fn add_hook(sandbox: &Sandbox, hook: &Hook, path: &str, format: &str)
     );
 }
 
+/// A reload sends no form again, and repeats neither its confirmation nor its error.
+fn reload(page: &Page<'_>) {
+    page.run("location.reload()");
+    let script = "return document.readyState === 'complete' && !document.getElementById('outcome')";
+    wait_for("the page without an outcome", || {
+        (page.run(script) == true).then_some(())
+    });
+    page.expect("Who is notified");
+}
+
+fn a_mistake_keeps_the_form_and_a_wrong_webhook_is_noticed(page: &Page<'_>) {
+    let notices = page.url();
+    page.fill("input[name=address]", JOE);
+    page.press("Add");
+    page.expect("give one elsewhere");
+    let typed = page.run("return document.querySelector('input[name=address]').value");
+    assert_eq!(typed, JOE);
+    page.look("notices-error", [PHONE, LAPTOP]);
+    reload(page);
+
+    page.fill("input[name=address]", "https://hooks.nowhere.test/a");
+    page.press("Add");
+    page.expect("has not accepted the test");
+    page.expect("The secret of this webhook");
+    page.expect("In the log: target");
+    page.look("notices-webhook", [PHONE, LAPTOP]);
+    page.go(notices.trim_end_matches("/notices"));
+    page.expect("Current settings");
+    page.expect("Choose who is notified of an outage");
+    page.run("history.back()");
+    page.expect("Who is notified");
+    assert!(!page.text().contains("has not accepted the test"));
+    page.press("Remove");
+    page.expect("Notices no longer go to");
+    reload(page);
+}
+
 #[test]
 #[ignore = "needs ops/test"]
 fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_its_end() {
@@ -59,9 +96,11 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
         sign_in(&page, &portal(&sandbox, "n1"));
         page.go(&format!("{}/d/{DOMAIN}/notices", portal(&sandbox, "n1")));
         page.expect("Who is notified");
+        a_mistake_keeps_the_form_and_a_wrong_webhook_is_noticed(&page);
         page.fill("input[name=address]", "ann@home.test");
         page.press("Add");
         page.expect("Awaiting confirmation");
+        reload(&page);
         api.post("/targets", &json!({"address": "stranger@home.test"}));
         page.picture("notices-1-added");
 

@@ -30,6 +30,10 @@ fn baits(name: &str) -> String {
 }
 
 fn mail_links(admin: &Web) -> Reply {
+    admin.follow(&press_mail_links(admin))
+}
+
+fn press_mail_links(admin: &Web) -> Reply {
     // Before the upgrade is finalized, addresses need no confirmation.
     let page = admin.get(&format!("{INBOXES}/unconfirmed"));
     if !page.body.contains("mail-unconfirmed") {
@@ -88,7 +92,7 @@ fn mail_links_to_a_stranger(options: &[&str]) {
     // Nothing goes out for a suspended domain.
     sandbox.must("n1", &["domain", "suspend", DOMAIN]);
     let refused = mail_links(&admin);
-    assert_eq!(refused.code, 422);
+    says(&refused, "class=\"result bad\"");
     says(&refused, "and 495 more: the domain is suspended");
     let notify = ["notify", "add", "vic@stranger.test", "--domain", DOMAIN];
     let refused = sandbox.ask("n1", &notify);

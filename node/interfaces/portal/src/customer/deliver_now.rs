@@ -3,16 +3,19 @@
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use holdfast_operations::pickup::request::NotStarted;
 use holdfast_operations::self_service::deliver_now::{self, Outcome};
 
 use super::session::Posted;
 use crate::Portal;
 use crate::domain_status::DomainStatus;
+use crate::domain_status::headline::Summary;
 use crate::page::{Problem, count, count_is};
+use crate::web::{Done, Refused};
 
-pub(crate) fn outcome_text(outcome: Outcome, status: &DomainStatus) -> String {
+fn outcome_text(outcome: Outcome, status: &DomainStatus) -> String {
     let queued = count_is(status.tally.queued, "message");
     let safe = format!("{queued} safe here, and delivery is tried again automatically.");
     match outcome {
@@ -49,14 +52,24 @@ pub(crate) async fn post(
     )
     .await;
     portal.tallies.forget(&record.name);
-    let done = match started {
-        Ok(_) => format!("tried={}", asked.0),
-        Err(NotStarted::TooOften) => "done=often".to_owned(),
+    match started {
+        Ok(_) => {}
+        Err(NotStarted::TooOften) => {
+            let text = "You asked for delivery too often. Wait a minute and try again.";
+            return Ok(Refused::new(StatusCode::TOO_MANY_REQUESTS, text).into_response());
+        }
         Err(why @ (NotStarted::Paused | NotStarted::Moved)) => {
             return Err(Problem::Wrong(why.to_string()));
         }
         Err(why) => return Err(Problem::unavailable(why)),
+    }
+    let outcome = Outcome::since(&portal.cluster.view(), &record.name, asked)?;
+    let text = outcome_text(outcome, &Summary::read(&portal, &record)?.status);
+    let done = Done::at(format!("/d/{}", record.name.own_name()));
+    let done = if outcome.is_good() {
+        done.saying(text)
+    } else {
+        done.warning(text)
     };
-    let name = record.name.own_name();
-    Ok(Redirect::to(&format!("/d/{name}?{done}")).into_response())
+    Ok(done.into_response())
 }

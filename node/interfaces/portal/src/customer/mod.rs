@@ -1,7 +1,7 @@
 //! The pages of a customer's account and domains. A new page needs a route here, and a tab in `navigation.rs`.
 //!
 //! A form changes only what its user has changed, and an action only the recipients that its rows show. An action that
-//! cannot be undone asks first (`question.rs`).
+//! cannot be undone asks first (`question.rs`). `web/outcome/` has the rules for what follows a form.
 
 pub(crate) mod account;
 pub(crate) mod deliver_now;
@@ -25,7 +25,7 @@ use crate::costs::{FORM, LIST, PAGE, PUBLIC, PUBLIC_FORM, RECIPIENTS_FORM, REVOC
 use crate::web::Routes;
 use crate::web::cost::Payer;
 use crate::{Portal, reading};
-use account::{join, recovery, reset, sign_in, sign_in_link};
+use account::{join, recovery, reset, second_factor, sign_in, sign_in_link, sign_out};
 use overview::live;
 use settings::{delivery, dns, grace, issuer, notices, people, policy, recipients, setup, signing};
 
@@ -88,7 +88,9 @@ pub(crate) fn routes() -> Routes<Arc<Portal>> {
         .route("/", get(overview::domains), LIST)
         .route("/sign-in", get(sign_in::form), PUBLIC)
         .route("/sign-in", post(sign_in::submit), PUBLIC_FORM)
-        .route("/sign-out", post(sign_in::out), REVOCATION)
+        .route(sign_out::PATH, get(sign_out::ask), PUBLIC)
+        .route(sign_out::PATH, post(sign_out::submit), REVOCATION)
+        .route(sign_out::NEXT_PATH, get(sign_in::form), PUBLIC)
         .route("/enter", get(sign_in_link::ask), PUBLIC)
         .route("/enter", post(sign_in_link::enter), PUBLIC_FORM)
         .route("/forgot", get(reset::forgot), PUBLIC)
@@ -110,9 +112,10 @@ pub(crate) fn routes() -> Routes<Arc<Portal>> {
             FORM.with_revocations(&["remove"]),
         )
         .route("/account/password", post(account::password), REVOCATION)
+        .route(second_factor::PATH, get(second_factor::show), PAGE)
         .route(
-            "/account/codes",
-            post(account::codes),
+            second_factor::PATH,
+            post(second_factor::submit),
             FORM.with_revocations(&["offer", "on"]),
         )
         .route(

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::{Order, query};
 use holdfast_mail::Domain;
@@ -13,6 +14,7 @@ use holdfast_operations::domains::contract::proof;
 use super::session::{Posted, SignedIn};
 use crate::Portal;
 use crate::page::{Frame, Problem, render};
+use crate::web::{Done, Refused};
 
 #[derive(Template)]
 #[template(path = "customer/order.html")]
@@ -21,7 +23,6 @@ struct Page {
     name: String,
     record: TxtRecord,
     waits: bool,
-    problem: String,
 }
 
 pub(crate) async fn show(
@@ -30,7 +31,7 @@ pub(crate) async fn show(
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
     match order(&portal, &who, &name)? {
-        Some(order) => page(&portal, &who, &order, String::new()),
+        Some(order) => page(&portal, &who, &order),
         None => Ok(next_step(&who.domain(&portal, &name)?.name)),
     }
 }
@@ -44,10 +45,12 @@ pub(crate) async fn check(
         return Ok(next_step(&who.domain(&portal, &name)?.name));
     };
     if let Err(why) = proof::check(&portal.cluster, &order).await {
-        return page(&portal, &who, &order, why);
+        let text = format!("Not found yet: {why}. A new record can take some minutes.");
+        return Ok(Refused::new(StatusCode::CONFLICT, text).into_response());
     }
     if proof::awaits_former_mail(&portal.cluster.view(), &order.name)? {
-        return page(&portal, &who, &order, String::new());
+        let done = Done::at(format!("/orders/{}", order.name));
+        return Ok(done.saying("The record was found.").into_response());
     }
     proof::accept(&portal.cluster, &who.person(), &order).await?;
     Ok(next_step(&order.name))
@@ -64,17 +67,11 @@ fn next_step(domain: &Domain) -> Response {
     Redirect::to(&format!("/d/{domain}/dns")).into_response()
 }
 
-fn page(
-    portal: &Portal,
-    who: &SignedIn,
-    order: &Order,
-    problem: String,
-) -> Result<Response, Problem> {
+fn page(portal: &Portal, who: &SignedIn, order: &Order) -> Result<Response, Problem> {
     render(&Page {
         frame: Frame::new(who, "", ""),
         name: order.name.to_unicode().into_owned(),
         record: proof::record(order),
         waits: proof::awaits_former_mail(&portal.cluster.view(), &order.name)?,
-        problem,
     })
 }

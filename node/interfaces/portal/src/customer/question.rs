@@ -1,12 +1,13 @@
 //! The page that asks for confirmation before an action that cannot be undone.
 
 use askama::Template;
+use axum::response::Response;
 use holdfast_mail::Sentence;
 use holdfast_operations::mail_search::MailRow;
 
 use super::mail::{Line, Note};
 use crate::page::Frame;
-use crate::web::filters;
+use crate::web::{Problem, Shown, filters, render};
 
 #[derive(Template)]
 #[template(path = "customer/question.html")]
@@ -25,4 +26,10 @@ pub(crate) struct Question {
     pub(crate) yes: String,
     /// The path for cancelling, below `/d/DOMAIN/`.
     pub(crate) back: String,
+}
+
+impl Question {
+    pub(crate) fn show(&self) -> Result<Response, Problem> {
+        Ok(Shown::Question.page(render(self)?))
+    }
 }

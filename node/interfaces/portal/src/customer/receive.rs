@@ -27,6 +27,7 @@ use tokio::time::{Instant, interval};
 
 use super::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, count_is, html};
+use crate::web::Shown;
 use crate::{Portal, until_stopping};
 
 /// How often the number of queued messages is checked.
@@ -93,7 +94,7 @@ pub(crate) async fn receive(
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
         (header::HeaderName::from_static("x-accel-buffering"), "no"),
     ];
-    Ok((headers, body).into_response())
+    Ok(Shown::Step.page((headers, body).into_response()))
 }
 
 struct OpenPage {

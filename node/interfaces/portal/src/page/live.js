@@ -118,5 +118,5 @@ for (const button of document.querySelectorAll("button[data-back]")) {
   button.addEventListener("click", () => history.back());
 }
 
-// A sign-in link needs no click.
-document.querySelector("form[data-submit]")?.submit();
+// A sign-in link needs no click, unless it has just failed.
+if (!document.getElementById("outcome")) document.querySelector("form[data-submit]")?.submit();

@@ -28,8 +28,10 @@ const STYLE: &str = concat!(
 );
 const SCRIPT: &str = concat!(
     include_str!("../web/time/time.js"),
+    include_str!("../web/outcome/outcome.js"),
     include_str!("live.js"),
-    include_str!("../inbox/mail.js")
+    include_str!("../inbox/mail.js"),
+    include_str!("../inbox/drafts.js")
 );
 
 /// The header, navigation and footer around a page.
@@ -139,10 +141,12 @@ struct ProblemPage {
     onward: (String, String),
     /// A form has led here, and the browser still has what was typed.
     is_of_form: bool,
+    /// The page that signs out. It works even when no other does.
+    sign_out: Option<&'static str>,
 }
 
 pub(super) fn of_problem(problem: Problem) -> Response {
-    of_problem_at(problem, "/", false)
+    of_problem_at(problem, "/", false, false)
 }
 
 /// The link on an error page: back to the inbox, to the domain, or to the list of domains.
@@ -160,17 +164,24 @@ fn onward(problem: &Problem, path: &str) -> (String, String) {
     }
 }
 
-fn of_problem_at(problem: Problem, path: &str, is_of_form: bool) -> Response {
+fn of_problem_at(problem: Problem, path: &str, is_of_form: bool, has_cookie: bool) -> Response {
     if matches!(problem, Problem::NotSignedIn) {
         return Redirect::to("/sign-in").into_response();
     }
+    let is_inbox = path.starts_with("/inbox");
+    let sign_out = if is_inbox {
+        "/inbox/leave"
+    } else {
+        "/sign-out"
+    };
     let page = ProblemPage {
         frame: Frame {
-            is_inbox: path.starts_with("/inbox"),
+            is_inbox,
             ..Frame::anonymous()
         },
         onward: onward(&problem, path),
         is_of_form,
+        sign_out: (has_cookie && matches!(problem, Problem::Unable(_))).then_some(sign_out),
         title: match problem {
             Problem::NotFound => "Page not found",
             Problem::Unable(_) => "Not possible now",
@@ -188,6 +199,7 @@ fn of_problem_at(problem: Problem, path: &str, is_of_form: bool) -> Response {
 pub(super) async fn show_problem(request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let is_of_form = request.method() == Method::POST;
+    let has_cookie = request.headers().contains_key(header::COOKIE);
     let mut response = next.run(request).await;
     let Some(problem) = response.extensions_mut().remove::<Problem>() else {
         return response;
@@ -195,7 +207,7 @@ pub(super) async fn show_problem(request: Request, next: Next) -> Response {
     let mut headers = std::mem::take(response.headers_mut());
     headers.remove(header::CONTENT_TYPE);
     headers.remove(header::CONTENT_LENGTH);
-    let mut page = of_problem_at(problem, &path, is_of_form);
+    let mut page = of_problem_at(problem, &path, is_of_form, has_cookie);
     page.headers_mut().extend(headers);
     page
 }

@@ -84,7 +84,11 @@ pub(super) async fn change(
         "unlink" => {
             let unlinked = linked::unlink(&portal.cluster, &who.person(), issuer.id).await;
             unlinked.map_err(Problem::from)?;
-            Ok(back(&portal, &who.session.account, "unlinked")?)
+            Ok(back(
+                &portal,
+                &who.session.account,
+                "Your account was unlinked. All other browsers were signed out.",
+            )?)
         }
         _ => Err(Problem::damaged_form().into()),
     }

@@ -7,7 +7,7 @@ use holdfast_ledger::KvError;
 use holdfast_operations::accounts::linked::Refused;
 use holdfast_operations::accounts::oidc::Failure;
 
-use crate::web::{Problem, render, with_retry};
+use crate::web::{Problem, Shown, render, with_retry};
 
 pub(crate) struct Step {
     pub(crate) title: &'static str,
@@ -70,7 +70,7 @@ impl Step {
                 HeaderValue::from_str(&format!("0; url={url}")).map_err(Problem::unable)?;
             response.headers_mut().insert(header::REFRESH, refresh);
         }
-        Ok(with_retry(response))
+        Ok(Shown::Step.page(with_retry(response)))
     }
 }
 

@@ -14,6 +14,9 @@ use super::cost::FieldSizes;
 /// Far more fields than any page has. The limit is needed because a field of one byte takes forty in memory.
 const FIELDS_MAX: usize = 512;
 
+/// The most text that is kept to show a form again.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
 /// The fields of a form, in their order. Several fields can have the same name.
 #[derive(Clone)]
 pub(crate) struct Fields(Arc<form::Form<Bytes>>, Truncated);
@@ -52,8 +55,8 @@ impl Fields {
     pub(crate) fn shown(&self, name: &str) -> Result<&str, Problem> {
         let name = format!("was_{name}");
         let found = self.0.fields.iter().find(|(key, _)| *key == name);
-        let old = || Problem::Wrong("the page is out of date. Go back and reload it".to_owned());
-        found.map(|(_, value)| value.trim()).ok_or_else(old)
+        let shown = found.map(|(_, value)| value.trim());
+        shown.ok_or_else(Problem::stale_page)
     }
 
     /// The field's value, if it differs from what the page showed. The current setting is irrelevant: the page may be
@@ -72,6 +75,15 @@ impl Fields {
         let kept = self.0.fields.iter().filter(|(name, _)| stays(name));
         let added = (added.iter()).map(|(name, value)| ((*name).to_owned(), value.clone()));
         kept.cloned().chain(added).collect()
+    }
+
+    /// A copy without the files. `None`: there is too much text to keep.
+    pub(super) fn texts(&self) -> Option<Self> {
+        let bytes = |(name, value): &(String, String)| name.len() + value.len();
+        (self.0.fields.iter().map(bytes).sum::<usize>() <= KEPT_BYTES_MAX).then(|| {
+            let (fields, files) = (self.0.fields.clone(), Vec::new());
+            Self(Arc::new(form::Form { fields, files }), Truncated::new())
+        })
     }
 
     #[cfg(test)]

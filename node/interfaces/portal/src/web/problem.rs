@@ -26,7 +26,7 @@ pub(crate) enum Problem {
     Wrong(String),
     /// The request is correct, but cannot be served now.
     Unable(String),
-    /// An action has changed a part of the mail. With the status of its cause, and the whole text.
+    /// A status and the whole text, for example for an action that has changed only a part of the mail.
     Unfinished(StatusCode, String),
 }
 
@@ -69,8 +69,8 @@ impl From<NotSignedIn> for Problem {
             NotSignedIn::TooOften => Self::TooOften,
             // The session is valid. The form also asks for the current password and code.
             NotSignedIn::Wrong => Self::Wrong(
-                "the current password or code is wrong, or there were too many attempts. After too many attempts, wait \
-                 15 minutes"
+                "the current password or code is wrong, the code was used before, or there were too many attempts. \
+                 After too many attempts, wait 15 minutes"
                     .to_owned(),
             ),
         }
@@ -140,6 +140,10 @@ impl IntoResponse for Problem {
 impl Problem {
     pub(crate) fn damaged_form() -> Self {
         Self::Wrong("the form is incomplete or damaged".to_owned())
+    }
+
+    pub(crate) fn stale_page() -> Self {
+        Self::Wrong("the page was out of date. Check it, and try again".to_owned())
     }
 
     pub(super) fn busy() -> Self {
@@ -235,8 +239,8 @@ mod tests {
         for (problem, text) in [
             (
                 Problem::from(NotSignedIn::Wrong),
-                "Nothing was changed: the current password or code is wrong, or there were too many attempts. After too \
-                 many attempts, wait 15 minutes.",
+                "Nothing was changed: the current password or code is wrong, the code was used before, or there were too \
+                 many attempts. After too many attempts, wait 15 minutes.",
             ),
             (
                 Problem::from(NotSignedIn::TooOften),

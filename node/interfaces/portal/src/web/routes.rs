@@ -3,12 +3,14 @@
 use aide::axum::ApiRouter;
 use aide::axum::routing::ApiMethodRouter;
 use axum::Router;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::MethodRouter;
 
 use super::cost::{Cost, charge};
+use super::outcome;
 
-/// The routes of pages. Each method of a path is added separately, with its own cost.
+/// The routes of pages. Each method of a path is added separately, with its own cost. Each POST ends as
+/// [`outcome`] describes.
 pub(crate) struct Routes<S>(Router<S>);
 
 impl<S: Clone + Send + Sync + 'static> Routes<S> {
@@ -17,6 +19,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
     }
 
     pub(crate) fn route(self, path: &str, method: MethodRouter<S>, cost: Cost) -> Self {
+        let method = method.route_layer(from_fn(outcome::enforce));
         Self(
             self.0
                 .route(path, method.route_layer(from_fn_with_state(cost, charge))),

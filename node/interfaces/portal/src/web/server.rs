@@ -23,7 +23,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
-use tower::ServiceExt;
 
 use super::connections::{Connection, Connections};
 use super::silence::SilenceLimit;
@@ -232,8 +231,9 @@ async fn answer(site: Site, request: Request<Body>) -> Result<Response, Infallib
     let (head, body) = request.into_parts();
     let (body, unread) = Unread::watch(body);
     let request = Request::from_parts(head, body);
-    let answered = site.requests.drive(site.router.oneshot(request)).await;
-    let Ok(mut response) = answered.unwrap_or_else(|busy| Ok((site.refusal)(busy.into())));
+    let answering = super::outcome::answer(site.router, request);
+    let answered = site.requests.drive(answering).await;
+    let mut response = answered.unwrap_or_else(|busy| (site.refusal)(busy.into()));
     unread.finish(&mut response).await;
     Ok(response)
 }

@@ -94,6 +94,24 @@ pub fn has_code(target: &Target, code: &str) -> bool {
         && blake3::hash(code.as_bytes()) == blake3::hash(target.secret.as_bytes())
 }
 
+/// Whether the owner has a target that notices can reach. A webhook at which all attempts have failed does not count.
+pub fn has_working_target(view: &dyn KvRead, owner: Option<&Domain>) -> Result<bool, KvError> {
+    let sent = query::sent_notices(view, owner)?;
+    for target in query::targets(view, owner)? {
+        let has_ended = |delivered| {
+            let mut own = sent.iter().filter(|it| it.target == target.id);
+            own.any(|it| it.delivered == delivered)
+        };
+        let queued = query::notices(view, owner, target.id, 1)?;
+        let has_failed = has_ended(false) || queued.iter().any(|it| it.attempts > 0);
+        let is_proven = target.kind() == TargetKind::Mail || has_ended(true);
+        if target.confirmed && (is_proven || !has_failed) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The first queued notices and the last sent ones, the newest first.
 pub fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Line>, KvError> {
     let targets = query::targets(view, owner)?;
@@ -143,8 +161,12 @@ impl Targets<'_> {
     pub async fn add(&self, new: &NewTarget<'_>) -> Result<Target, Error> {
         let target = checked(new, self.owner)?;
         // `find` also matches a mailbox that differs only in case.
-        if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
-            return Err(Refusal::TargetExists.into());
+        if let Ok(known) = find(&self.cluster.view(), self.owner, &target.address) {
+            let mut error = Error::from(Refusal::TargetExists);
+            if !known.confirmed {
+                error.why = "this address was added already, and awaits confirmation".to_owned();
+            }
+            return Err(error);
         }
         let command = Command::AddTarget {
             domain: self.owner.cloned(),

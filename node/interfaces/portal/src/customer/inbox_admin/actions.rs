@@ -12,21 +12,22 @@ use holdfast_operations::inbox_links::handout::UnlistedUsers;
 use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Requested, Whom, handout};
 use holdfast_operations::people::Roster;
 
-use super::list::{self, Page};
-use super::table::Filter;
-use super::{Refused, mailboxes, people, redirect, sheet, some_of};
+use super::{back, mailboxes, people, sheet, some_of};
 use crate::Portal;
 use crate::costs::INBOXES;
 use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted, SignedIn};
-use crate::page::{Frame, Problem, render};
-use crate::web::Reservation;
+use crate::page::{Frame, Problem, count_is};
+use crate::web::{Refused, Reservation};
 
 /// Inboxes that a sentence names.
 const NAMED_MAX: usize = 5;
 
 /// The mailboxes that the question about new people names.
 const STRANGERS_NAMED_MAX: usize = 100;
+
+/// The longest list of mailboxes whose links were not mailed that is filled into the form for handing links out.
+const FILLED_BYTES_MAX: usize = 1_500;
 
 /// The actions that reach no other domain. A link does, through its person's aliases.
 const WITHIN_THE_DOMAIN: [&str; 8] = [
@@ -61,16 +62,7 @@ pub(super) async fn post(
         fields: &fields,
         memory: &memory,
     };
-    let refused = match action.run().await {
-        Ok(response) => return Ok(response),
-        Err(problem) => Refused::from_problem(problem)?,
-    };
-    let mut page = action.page().await?;
-    refused.show(|problem| {
-        page.problem = problem;
-        page.names = fields.get("names").to_owned();
-        page
-    })
+    action.run().await
 }
 
 impl Action<'_> {
@@ -82,7 +74,7 @@ impl Action<'_> {
         if !WITHIN_THE_DOMAIN.contains(&verb) {
             self.who.needs_all_domains()?;
         }
-        let command = match verb {
+        let (command, text) = match verb {
             "decline" => {
                 inbox_links::decline(cluster, &person, &domain).await?;
                 return Ok(Redirect::to(&format!("/d/{domain}")).into_response());
@@ -109,39 +101,50 @@ impl Action<'_> {
                 let url = &self.portal.url();
                 inbox_links::choose_automatic(cluster, url, &person, &domain, minutes, tells)
                     .await?;
-                return Ok(redirect(&domain, "?done=automatic"));
+                return Ok(self.saying("Your choice is saved."));
             }
-            "on" | "off" => Command::SwitchInboxes {
-                domain,
-                on: verb == "on",
-            },
-            "end" => Command::EndInboxKeys { domain },
-            "prolong" => Command::ProlongInboxKeys {
-                domain,
-                until: self.lifetime().await?.until,
-            },
-            "revoke" if is_name(&name) => Command::RevokeInboxKeys {
-                domain,
-                name,
-                hashes: Vec::new(),
-            },
-            "unbind" if is_name(&name) => Command::UnbindPerson {
-                domain,
-                account: self.who.session.account.name.clone(),
-                name,
-            },
+            "on" => (
+                Command::SwitchInboxes { domain, on: true },
+                "Inboxes are on.",
+            ),
+            "off" => (
+                Command::SwitchInboxes { domain, on: false },
+                "Inboxes are off, and all links were revoked.",
+            ),
+            "end" => (Command::EndInboxKeys { domain }, "All links were revoked."),
+            "prolong" => {
+                let until = self.lifetime().await?.until;
+                let command = Command::ProlongInboxKeys { domain, until };
+                (command, "The links were extended.")
+            }
+            "revoke" if is_name(&name) => (
+                Command::RevokeInboxKeys {
+                    domain,
+                    name,
+                    hashes: Vec::new(),
+                },
+                "The links of this inbox were revoked. It gets no new one by mail until you create one here.",
+            ),
+            "unbind" if is_name(&name) => (
+                Command::UnbindPerson {
+                    domain,
+                    account: self.who.session.account.name.clone(),
+                    name,
+                },
+                "The sign-in is forgotten, and its sessions have ended.",
+            ),
             _ => return Err(Problem::Wrong("the form names no action".to_owned())),
         };
         handout::change(&self.portal.cluster, &person, self.domain, command).await?;
-        Ok(redirect(self.domain, &format!("?done={verb}")))
+        Ok(self.saying(text))
+    }
+
+    fn saying(&self, text: impl Into<String>) -> Response {
+        back(self.domain).saying(text).into_response()
     }
 
     fn frame(&self) -> Frame {
         Frame::new(self.who, self.domain.as_str(), "inboxes")
-    }
-
-    async fn page(&self) -> Result<Page, Problem> {
-        Page::new(self.portal, self.who, self.domain, Filter::default(), None).await
     }
 
     async fn lifetime(&self) -> Result<LinkLifetime, Problem> {
@@ -198,7 +201,7 @@ impl Action<'_> {
         let named = some_of(strangers, STRANGERS_NAMED_MAX);
         let effect = "A link opens the mail for its address, also that of a person who has left. A group needs no link: its \
                       members have its mail in their own inboxes.";
-        render(&Question {
+        Question {
             frame: self.frame(),
             title: format!("Add {} to your list?", people(strangers.len() as u64)),
             sentences: vec![
@@ -210,12 +213,13 @@ impl Action<'_> {
             fields: self.fields.again(&[("add", "yes".to_owned())]),
             yes: "Add them, and create the links".to_owned(),
             back: "inboxes".to_owned(),
-        })
+        }
+        .show()
     }
 
     fn ask_about_unlisted(&self, unlisted: &[String]) -> Result<Response, Problem> {
         let named = some_of(unlisted, STRANGERS_NAMED_MAX);
-        render(&Question {
+        Question {
             frame: self.frame(),
             title: format!(
                 "Create links for {} who may have left?",
@@ -230,24 +234,32 @@ impl Action<'_> {
             fields: self.fields.again(&[("unlisted", "yes".to_owned())]),
             yes: "Create the links".to_owned(),
             back: "inboxes".to_owned(),
-        })
+        }
+        .show()
     }
 
     async fn request(&self, whom: Requested) -> Result<Response, Problem> {
         let (cluster, url, person) = (&self.portal.cluster, &self.portal.url(), self.who.person());
         let mailed = inbox_links::request_confirmations(cluster, url, &person, self.domain, whom);
         let Some(Mailed { sent, left_out }) = mailed.await? else {
-            return Ok(redirect(self.domain, "?done=requesting"));
+            return Ok(self.saying("The requests are being sent to the work mailboxes."));
         };
-        if left_out.is_empty() {
-            return Ok(redirect(self.domain, &format!("?done=request&n={sent}")));
+        let mut sentences = Vec::new();
+        if sent > 0 {
+            let requests = count_is(sent, "request");
+            sentences.push(format!("{requests} on the way to the work mailboxes."));
         }
-        let mut page = self.page().await?;
         for (why, names) in &left_out {
             let names = some_of(names, NAMED_MAX);
-            page.problem += &format!("No request was sent to {names}: {why}. ");
+            sentences.push(format!("No request was sent to {names}: {why}."));
         }
-        Ok((StatusCode::UNPROCESSABLE_ENTITY, render(&page)?).into_response())
+        let text = sentences.join(" ");
+        Ok(match (sent, left_out.is_empty()) {
+            (0, true) => self.saying("No one is waiting for a request."),
+            (0, false) => Refused::new(StatusCode::UNPROCESSABLE_ENTITY, text).into_response(),
+            (_, true) => self.saying(text),
+            (_, false) => back(self.domain).warning(text).into_response(),
+        })
     }
 
     /// If links are left out, the page says which and why, and proposes to hand them out.
@@ -256,21 +268,28 @@ impl Action<'_> {
         let (person, lifetime) = (self.who.person(), self.lifetime().await?);
         let Mailed { sent, left_out } =
             inbox_links::mail(cluster, url, &person, self.domain, whom, lifetime).await?;
-        if left_out.is_empty() {
-            return Ok(redirect(self.domain, &format!("?done=mail&n={sent}")));
+        let mut sentences = Vec::new();
+        if sent > 0 {
+            sentences.push(format!("{} on the way.", count_is(sent, "link")));
+        } else if left_out.is_empty() {
+            sentences.push("No one is waiting for a link by mail.".to_owned());
         }
-        let mut page = self.page().await?;
+        if left_out.is_empty() {
+            return Ok(self.saying(sentences.concat()));
+        }
         for (why, names) in &left_out {
             let names = some_of(names, NAMED_MAX);
-            page.not_mailed
-                .push(format!("Not mailed for {names}: {why}."));
+            sentences.push(format!("Not mailed for {names}: {why}."));
         }
-        page.names = Vec::from_iter(left_out.into_values().flatten()).join("\n");
-        if sent == 0 {
-            return Ok((StatusCode::UNPROCESSABLE_ENTITY, render(&page)?).into_response());
+        let mut done = back(self.domain);
+        let names = Vec::from_iter(left_out.into_values().flatten()).join("\n");
+        if names.len() <= FILLED_BYTES_MAX {
+            let hint =
+                "All these mailboxes are filled in below, so that you can hand out their links.";
+            sentences.push(hint.to_owned());
+            done = done.carrying(names);
         }
-        page.result = list::result("mail", sent);
-        render(&page)
+        Ok(done.warning(sentences.join(" ")).into_response())
     }
 
     async fn counts(&self) -> Result<PeopleCounts, Problem> {
@@ -286,7 +305,7 @@ impl Action<'_> {
             people(counts.in_state(LinkState::Mailed) + counts.in_state(LinkState::NotMailed));
         let effect = "Each person who has not opened their inbox gets a new link, unless the last one has bounced. Earlier \
                       links stay valid.";
-        render(&Question {
+        Question {
             frame: self.frame(),
             title: format!("Mail a link to {waiting}?"),
             sentences: vec![effect.into()],
@@ -295,7 +314,8 @@ impl Action<'_> {
             fields: self.fields.again(&[("do", "again".to_owned())]),
             yes: "Mail again".to_owned(),
             back: "inboxes".to_owned(),
-        })
+        }
+        .show()
     }
 
     async fn ask(&self, ending: &Ending) -> Result<Response, Problem> {
@@ -310,7 +330,7 @@ impl Action<'_> {
         if query::issuer(&self.portal.cluster.view(), self.domain)?.is_some() {
             sentences.push(ending.with_issuer.into());
         }
-        render(&Question {
+        Question {
             frame: self.frame(),
             title: ending.title.to_owned(),
             sentences,
@@ -319,7 +339,8 @@ impl Action<'_> {
             fields: vec![("do".to_owned(), ending.verb.to_owned())],
             yes: ending.button.to_owned(),
             back: "inboxes".to_owned(),
-        })
+        }
+        .show()
     }
 }
 

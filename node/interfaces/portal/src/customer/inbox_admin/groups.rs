@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::Query;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::customers::inbox::CATCH_ALL;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
@@ -10,10 +10,10 @@ use holdfast_mail::address::to_unicode;
 use holdfast_operations::people::{Group, GroupForm, Roster, local_part};
 
 use super::pager::{PAGE_ROWS, Pager};
-use super::{Admin, Refused, changed_meanwhile, redirect, some_of, version_of};
+use super::{Admin, changed_meanwhile, some_of, version_of};
 use crate::customer::session::Posted;
 use crate::page::{Frame, Problem, render, with_parameter};
-use crate::web::filters;
+use crate::web::{Done, filters};
 
 /// The members that a row names.
 const MEMBERS_SHOWN: usize = 5;
@@ -24,14 +24,12 @@ pub(super) struct Parameters {
     /// The group in the form. Empty: a new one.
     address: String,
     page: usize,
-    done: String,
 }
 
 #[derive(Template)]
 #[template(path = "customer/inbox_admin/groups.html")]
 struct List {
     frame: Frame,
-    result: &'static str,
     total: u64,
     rows: Vec<Row>,
     pager: Pager,
@@ -54,7 +52,6 @@ struct Page {
     version: String,
     /// The domain's source feeds its people.
     is_fed: bool,
-    problem: String,
 }
 
 fn title(domain: &Domain, address: &str) -> String {
@@ -87,11 +84,6 @@ pub(super) async fn list(
     };
     render(&List {
         frame: admin.frame(),
-        result: match parameters.done.as_str() {
-            "save" => "Saved.",
-            "remove" => "The group is removed.",
-            _ => "",
-        },
         total: groups.len() as u64,
         rows: Vec::from_iter(groups.iter().skip(pager.skipped).take(PAGE_ROWS).map(row)),
         pager,
@@ -110,7 +102,6 @@ impl Page {
             form: GroupForm::default(),
             version: String::new(),
             is_fed: query::people_feeder(&admin.portal.cluster.view(), &admin.domain)?.is_some(),
-            problem: String::new(),
         };
         if group.is_some() || address == CATCH_ALL {
             page.title = title(&admin.domain, &address);
@@ -143,35 +134,28 @@ pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Pro
         members: fields.get("members").to_owned(),
         may_answer: fields.get("may_answer") == "yes",
     };
+    let done = Done::at(format!("/d/{}/inboxes/groups", admin.domain));
     if fields.get("do") == "remove" {
         let members = String::new();
         admin
             .editor_to_remove()
             .set_group(GroupForm { members, ..form })
             .await?;
-        return Ok(redirect(&admin.domain, "/groups?done=remove"));
+        return Ok(done.saying("The group is removed.").into_response());
     }
     admin.portal.cluster.read_barrier().await;
     let page = Page::new(&admin, &form.address).await?;
-    let saved = match fields.get("version") {
+    match fields.get("version") {
         _ if !form.members.contains(char::is_alphanumeric) => {
             Err(Problem::Wrong("name at least one member".to_owned()))
         }
         version if version == page.version => {
-            let saved = admin.editor()?.set_group(form.clone()).await;
-            saved.map_err(Problem::from)
+            admin.editor()?.set_group(form).await?;
+            Ok(done.saying("Saved.").into_response())
         }
         "" => Err(Problem::Wrong(
-            "this group exists already. Save again to replace its members".to_owned(),
+            "this group exists already. To change its members, open it under Groups".to_owned(),
         )),
         _ => Err(changed_meanwhile("this group")),
-    };
-    match saved {
-        Ok(()) => Ok(redirect(&admin.domain, "/groups?done=save")),
-        Err(problem) => Refused::from_problem(problem)?.show(|problem| Page {
-            form,
-            problem,
-            ..page
-        }),
     }
 }

@@ -1,14 +1,14 @@
 //! Takes people from an uploaded file. A proposal shows what would change, and its form carries the list to be saved.
 
 use askama::Template;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use holdfast_operations::people::{Changed, Choices, Proposal, SamePeople};
 
 use super::source::Source;
-use super::{Admin, Refused, people, redirect, some_of};
+use super::{Admin, back, people, some_of};
 use crate::customer::session::{Fields, Posted};
 use crate::page::{Frame, Problem, count, grouped, render};
-use crate::web::{Reservation, filters};
+use crate::web::{Reservation, Shown, filters};
 
 /// The missing people that the first sentence names.
 const NAMED_MAX: usize = 10;
@@ -24,17 +24,6 @@ const OPEN_MAX: usize = 20;
 struct Page {
     frame: Frame,
     source: Option<Source>,
-    problem: String,
-}
-
-impl Page {
-    fn new(admin: &Admin) -> Result<Self, Problem> {
-        Ok(Self {
-            frame: admin.frame(),
-            source: Source::read(&admin.portal.cluster.view(), &admin.domain)?,
-            problem: String::new(),
-        })
-    }
 }
 
 #[derive(Template)]
@@ -103,7 +92,10 @@ fn headline(joining: usize, changed: usize, missing: &[String]) -> String {
 }
 
 pub(super) async fn show(admin: Admin) -> Result<Response, Problem> {
-    render(&Page::new(&admin)?)
+    render(&Page {
+        frame: admin.frame(),
+        source: Source::read(&admin.portal.cluster.view(), &admin.domain)?,
+    })
 }
 
 pub(super) async fn change(
@@ -112,14 +104,10 @@ pub(super) async fn change(
     posted: Posted,
 ) -> Result<Response, Problem> {
     let fields = &posted.fields;
-    let done = match fields.get("do") {
+    match fields.get("do") {
         "save" => save(&admin, fields, &memory).await,
         _ => propose(&admin, fields, &memory).await,
-    };
-    done.or_else(|problem| {
-        let page = Page::new(&admin)?;
-        Refused::from_problem(problem)?.show(|problem| Page { problem, ..page })
-    })
+    }
 }
 
 async fn propose(
@@ -132,10 +120,8 @@ async fn propose(
         return Err(Problem::Wrong("choose a file that is not empty".to_owned()));
     }
     let proposal = admin.editor()?.propose(memory.customer(), file).await?;
-    render(&ProposalPage {
-        frame: admin.frame(),
-        proposal,
-    })
+    let frame = admin.frame();
+    Ok(Shown::Question.page(render(&ProposalPage { frame, proposal })?))
 }
 
 async fn save(admin: &Admin, fields: &Fields, memory: &Reservation) -> Result<Response, Problem> {
@@ -153,7 +139,9 @@ async fn save(admin: &Admin, fields: &Fields, memory: &Reservation) -> Result<Re
         .save(memory.customer(), list, version, choices)
         .await?;
     admin.request_confirmations().await;
-    Ok(redirect(&admin.domain, "?done=people"))
+    Ok(back(&admin.domain)
+        .saying("The list of people is saved.")
+        .into_response())
 }
 
 #[cfg(test)]

@@ -22,8 +22,8 @@ use super::validity::Validity;
 use crate::Portal;
 use crate::costs::INBOXES;
 use crate::customer::session::SignedIn;
-use crate::page::{Frame, Problem, count, count_is, render, span_in_words};
-use crate::web::{Reservation, filters};
+use crate::page::{Frame, Problem, count, render, span_in_words};
+use crate::web::{Reservation, filters, outcome};
 
 /// The minutes of an outage after which the form offers to mail links. 0: never.
 const WAITS: [u64; 6] = [0, 15, 30, 60, 120, 240];
@@ -35,14 +35,11 @@ const OUTSIDE_READERS_MAX: usize = 200;
 #[serde(default)]
 pub(super) struct Parameters {
     fill: Option<Fill>,
-    /// The last action, and the number of links that it has mailed.
-    done: String,
-    n: u64,
 }
 
 #[derive(Default, Template)]
 #[template(path = "customer/inbox_admin/list.html")]
-pub(super) struct Page {
+struct Page {
     frame: Frame,
     reading: Reading,
     may_read: bool,
@@ -57,12 +54,8 @@ pub(super) struct Page {
     /// See [`mailboxes::is_described`].
     keeps_people: bool,
     verdict: Option<Check>,
-    pub(super) result: String,
-    pub(super) problem: String,
-    /// A sentence for each reason why links were not mailed.
-    pub(super) not_mailed: Vec<String>,
     /// The mailboxes in the form that makes links, one on each line.
-    pub(super) names: String,
+    names: String,
     fill: Option<Fill>,
     table: Table,
     /// Where people sign in, if the domain has an issuer.
@@ -97,43 +90,15 @@ pub(super) async fn show(
         memory.enlarge(INBOXES.memory).await?;
     }
     let mut page = Page::new(&portal, &who, &domain, filter, parameters.fill).await?;
-    page.result = result(&parameters.done, parameters.n);
+    // The mailboxes whose links could not be mailed.
+    if let Some(names) = outcome::carried() {
+        page.names = names;
+    }
     render(&page)
 }
 
-pub(super) fn result(done: &str, mailed: u64) -> String {
-    let text = match done {
-        "mail" if mailed == 0 => "No one is waiting for a link by mail.",
-        "mail" => return format!("{} on the way.", count_is(mailed, "link")),
-        "request" if mailed == 0 => "No one is waiting for a request.",
-        "request" => {
-            return format!(
-                "{} on the way to the work mailboxes.",
-                count_is(mailed, "request")
-            );
-        }
-        "requesting" => "The requests are being sent to the work mailboxes.",
-        "prolong" => "The links were extended.",
-        "revoke" => {
-            "The links of this inbox were revoked. It gets no new one by mail until you create one here."
-        }
-        "end" => "All links were revoked.",
-        "on" => "Inboxes are on.",
-        "off" => "Inboxes are off, and all links were revoked.",
-        "automatic" => "Your choice is saved.",
-        "people" => "The list of people is saved.",
-        "removed" => "The person is removed, and their links were revoked.",
-        "follow" => "Users are being synced from your directory. Reload this page in a moment.",
-        "unfollow" => "Your directory no longer changes this list.",
-        "unbind" => "The sign-in is forgotten, and its sessions have ended.",
-        "kept" => "The private addresses are kept, and get sign-in links again.",
-        _ => "",
-    };
-    text.to_owned()
-}
-
 impl Page {
-    pub(super) async fn new(
+    async fn new(
         portal: &Portal,
         who: &SignedIn,
         domain: &Domain,
@@ -308,7 +273,6 @@ mod tests {
             has_list: true,
             is_away: true,
             has_private_address: true,
-            result: result("mail", 350),
             table: Table {
                 filter: Filter::default(),
                 counts: Count::all(|state| match state {

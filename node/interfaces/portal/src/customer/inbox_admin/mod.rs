@@ -30,11 +30,9 @@ mod waiting;
 
 use std::sync::Arc;
 
-use askama::Template;
 use axum::extract::{FromRequestParts, Path};
-use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
@@ -48,8 +46,8 @@ use crate::Portal;
 use crate::costs::{
     FORM, HISTORY, INBOXES, INBOXES_FORM, LINKS_FORM, PAGE, PEOPLE_FORM, PEOPLE_TABLE,
 };
-use crate::page::{Frame, Problem, grouped, render};
-use crate::web::Routes;
+use crate::page::{Frame, Problem, grouped};
+use crate::web::{Done, Routes};
 
 /// The routes below `/d/DOMAIN`.
 pub(crate) fn routes() -> Routes<Arc<Portal>> {
@@ -103,7 +101,7 @@ impl FromRequestParts<Arc<Portal>> for Admin {
                 domain,
             }),
             // The tab's first page says why.
-            Some(_) if parts.method.is_safe() => Err(redirect(&domain, "")),
+            Some(_) if parts.method.is_safe() => Err(back(&domain).into_response()),
             Some(refusal) => Err(Problem::from(Error::from(refusal)).into_response()),
         }
     }
@@ -152,32 +150,9 @@ impl Admin {
     }
 }
 
-/// `rest` follows the path of the tab's first page.
-fn redirect(domain: &Domain, rest: &str) -> Response {
-    Redirect::to(&format!("/d/{domain}/inboxes{rest}")).into_response()
-}
-
-/// Why a form was refused. It is shown above the form, which keeps what was typed.
-struct Refused {
-    status: StatusCode,
-    text: String,
-}
-
-impl Refused {
-    /// Fails with a problem that another attempt in the same form cannot solve.
-    fn from_problem(problem: Problem) -> Result<Self, Problem> {
-        match problem {
-            Problem::Wrong(_) | Problem::BadQuery(_) | Problem::Unable(_) => Ok(Self {
-                status: problem.status(),
-                text: problem.text(),
-            }),
-            other => Err(other),
-        }
-    }
-
-    fn show<T: Template>(self, page: impl FnOnce(String) -> T) -> Result<Response, Problem> {
-        Ok((self.status, render(&page(self.text))?).into_response())
-    }
+/// Leads to the tab's first page.
+fn back(domain: &Domain) -> Done {
+    Done::at(format!("/d/{domain}/inboxes"))
 }
 
 /// A hash of what a form showed. It detects a change that was made while the form was open.
@@ -187,7 +162,7 @@ fn version_of(texts: &[&str], tick: bool) -> String {
 
 fn changed_meanwhile(what: &str) -> Problem {
     Problem::Wrong(format!(
-        "{what} was changed after you opened the page. Open it again to see the change, or save again to replace it"
+        "{what} was changed after you opened the page. Reload the page to see the change, or save again to replace it"
     ))
 }
 

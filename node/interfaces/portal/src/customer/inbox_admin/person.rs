@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::Query;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::customers::inbox::{AddressConsent, Inbox, Key};
 use holdfast_ledger::{KvError, KvRead, level, query};
 use holdfast_mail::{Domain, Timestamp};
@@ -12,17 +12,16 @@ use holdfast_operations::people::{PersonForm, Roster};
 
 use super::table::{Label, person_path};
 use super::validity::Validity;
-use super::{Admin, Refused, changed_meanwhile, redirect, version_of};
+use super::{Admin, back, changed_meanwhile, version_of};
 use crate::customer::session::{Fields, Posted};
 use crate::page::{Frame, Problem, render};
-use crate::web::filters;
+use crate::web::{Done, filters};
 
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
 pub(super) struct Parameters {
     /// Empty: a new person.
     mailbox: String,
-    saved: bool,
 }
 
 #[derive(Default, Template)]
@@ -37,8 +36,6 @@ struct Page {
     stored: Option<Stored>,
     /// What removing or disabling the person does to portal accounts.
     accounts: Vec<String>,
-    is_saved: bool,
-    problem: String,
 }
 
 /// What the page shows beside the form.
@@ -148,7 +145,6 @@ pub(super) async fn show(
             .await?
             .sentences();
     }
-    page.is_saved = parameters.saved;
     render(&page)
 }
 
@@ -156,17 +152,28 @@ pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Pro
     let fields = &posted.fields;
     match fields.get("do") {
         "save" => save(&admin, fields).await,
-        "remove" => {
-            let mailbox = fields.get("mailbox");
-            let recipients = fields.get("remove_recipients") == "yes";
-            admin
-                .editor_to_remove()
-                .remove_person(mailbox, recipients)
-                .await?;
-            Ok(redirect(&admin.domain, "?done=removed"))
-        }
+        "remove" => remove(&admin, fields).await,
         _ => Err(Problem::damaged_form()),
     }
+}
+
+async fn remove(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
+    let mailbox = fields.get("mailbox");
+    let recipients = fields.get("remove_recipients") == "yes";
+    let accounts = admin.editor_to_remove().accounts_at_stake(mailbox).await?;
+    admin
+        .editor_to_remove()
+        .remove_person(mailbox, recipients)
+        .await?;
+    let mut sentences = vec!["The person is removed, and their links were revoked.".to_owned()];
+    sentences.extend(accounts.sentences());
+    let (done, text) = (back(&admin.domain), sentences.join(" "));
+    let done = if accounts.kept.is_empty() {
+        done.saying(text)
+    } else {
+        done.warning(text)
+    };
+    Ok(done.into_response())
 }
 
 async fn save(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
@@ -181,25 +188,14 @@ async fn save(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
     };
     admin.portal.cluster.read_barrier().await;
     let page = Page::new(admin, if form.is_new { "" } else { &form.mailbox }).await?;
-    let saved = if page.version == fields.get("version") {
-        let saved = admin.editor()?.set_person(form.clone()).await;
-        saved.map_err(Problem::from)
-    } else if page.stored.is_none() {
-        let why = "this person was removed after you opened the page";
-        Err(Problem::Wrong(why.to_owned()))
-    } else {
-        Err(changed_meanwhile("this person"))
-    };
-    match saved {
-        Ok(mailbox) => {
-            admin.request_confirmations().await;
-            let path = person_path(&admin.domain, &mailbox);
-            Ok(Redirect::to(&format!("{path}&saved=true")).into_response())
-        }
-        Err(problem) => Refused::from_problem(problem)?.show(|problem| Page {
-            form,
-            problem,
-            ..page
-        }),
+    if page.version != fields.get("version") {
+        return Err(match page.stored {
+            Some(_) => changed_meanwhile("this person"),
+            None => Problem::Wrong("this person was removed after you opened the page".to_owned()),
+        });
     }
+    let mailbox = admin.editor()?.set_person(form).await?;
+    admin.request_confirmations().await;
+    let done = Done::at(person_path(&admin.domain, &mailbox));
+    Ok(done.saying("Saved.").into_response())
 }

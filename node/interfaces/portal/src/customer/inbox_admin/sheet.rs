@@ -13,7 +13,7 @@ use qrcode::QrCode;
 use qrcode::render::svg;
 
 use crate::page::{Frame, Problem, render};
-use crate::web::filters;
+use crate::web::{Shown, filters};
 
 /// The limit for one page, because each link needs a QR code.
 pub(super) const PRINTED_LINKS_MAX: usize = 500;
@@ -44,7 +44,7 @@ pub(super) fn page(
         );
         Ok((link, format!("data:image/svg+xml;base64,{picture}")))
     };
-    render(&Page {
+    let page = render(&Page {
         frame,
         sign_in_url,
         lifetime,
@@ -52,7 +52,8 @@ pub(super) fn page(
             .into_iter()
             .map(with_picture)
             .collect::<Result<_, Problem>>()?,
-    })
+    })?;
+    Ok(Shown::Secret.page(page))
 }
 
 /// CSV, with a byte order mark for Excel.

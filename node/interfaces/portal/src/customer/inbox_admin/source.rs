@@ -1,15 +1,15 @@
 //! The choice whether the source of a domain's recipients also feeds its people. Pages call it "your directory".
 
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::recipient_source::shown_url;
 
-use super::{Admin, people, redirect};
+use super::{Admin, back, people};
 use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted};
-use crate::page::{Problem, render};
+use crate::page::Problem;
 
 pub(super) struct Source {
     pub(super) url: String,
@@ -58,24 +58,27 @@ impl Source {
 
 pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Problem> {
     let fields = &posted.fields;
-    let verb = fields.get("do");
-    match verb {
+    let text = match fields.get("do") {
         "ask" => return ask_before_removal(&admin, fields),
         "follow" => {
             let (version, missing) = (fields.number("source")?, fields.number("missing")?);
             admin.editor()?.follow_source(version, missing).await?;
+            "Users are being synced from your directory. Reload this page in a moment."
         }
-        "unfollow" => admin.editor_to_remove().leave_source().await?,
+        "unfollow" => {
+            admin.editor_to_remove().leave_source().await?;
+            "Your directory no longer changes this list."
+        }
         _ => return Err(Problem::damaged_form()),
-    }
-    Ok(redirect(&admin.domain, &format!("?done={verb}")))
+    };
+    Ok(back(&admin.domain).saying(text).into_response())
 }
 
 fn ask_before_removal(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
     let missing = people(fields.number("missing")?);
     let effect = "Users who are no longer in your directory are removed, and their links are permanently revoked. \
      No mail is lost.";
-    render(&Question {
+    Question {
         frame: admin.frame(),
         title: format!("Remove {missing}?"),
         sentences: vec![effect.into()],
@@ -84,5 +87,6 @@ fn ask_before_removal(admin: &Admin, fields: &Fields) -> Result<Response, Proble
         fields: fields.again(&[("do", "follow".to_owned())]),
         yes: format!("Remove {missing}"),
         back: "inboxes".to_owned(),
-    })
+    }
+    .show()
 }

@@ -1,12 +1,12 @@
 //! Lists the private addresses that get no links because their account has left, and keeps them.
 
 use askama::Template;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use holdfast_operations::people::Roster;
 use holdfast_operations::people::waiting::WaitingAddresses;
 
 use super::table::person_path;
-use super::{Admin, redirect};
+use super::{Admin, back};
 use crate::customer::session::Posted;
 use crate::page::{Frame, Problem, render};
 
@@ -38,5 +38,6 @@ pub(super) async fn keep(admin: Admin, posted: Posted) -> Result<Response, Probl
         .editor()?
         .keep_addresses(posted.fields.get("version"))
         .await?;
-    Ok(redirect(&admin.domain, "?done=kept"))
+    let text = "The private addresses are kept, and get sign-in links again.";
+    Ok(back(&admin.domain).saying(text).into_response())
 }

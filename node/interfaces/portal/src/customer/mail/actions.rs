@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, KvRead, Silence, query};
 use holdfast_mail::{Domain, MessageId, Sentence, Timestamp};
 use holdfast_operations::mail_action::by_customer::{self, disposal, message_ids};
@@ -14,12 +14,14 @@ use holdfast_operations::mail_search::{
 };
 use tokio::time::Instant;
 
-use super::{List, Note, Parameters};
+use super::{List, Note};
 use crate::Portal;
 use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted};
-use crate::page::{Frame, Problem, count, count_is, moment, render};
+use crate::page::{Frame, Problem, count, count_is, moment};
 use crate::reading::HEADERS_TIME_MAX;
+use crate::web::Done;
+use crate::web::outcome::{self, Outcome};
 
 pub(super) struct Button {
     pub(super) verb: &'static str,
@@ -51,52 +53,59 @@ pub(super) fn buttons(state: MailState, has_missed: bool, may_purge: bool) -> Ve
     offered.iter().chain(purge).map(button).collect()
 }
 
-/// The result of an action, on the page that follows it.
+/// The confirmation of an action that can be undone, on the page that follows it.
 pub(super) struct LastAction {
     pub(super) text: String,
-    pub(super) is_failure: bool,
     pub(super) verb: String,
-    /// The ids that "Undo" posts, with commas. Empty: the action cannot be undone.
+    /// The ids that "Undo" posts, with commas.
     pub(super) undo_ids: String,
 }
 
 impl LastAction {
-    pub(super) fn from_parameters(parameters: &Parameters) -> Option<Self> {
-        let messages = count(parameters.n, "message");
-        let are = count_is(parameters.n, "message");
-        let mut text = match disposal(&parameters.done)? {
-            _ if parameters.n == 0 && parameters.gone == 0 => {
-                "Nothing was changed: the mail has left this list, or needs no such action."
-                    .to_owned()
-            }
-            _ if parameters.n == 0 => "Nothing was changed.".to_owned(),
-            Disposal::Hold => {
-                format!("{messages} on hold. Mail on hold is not delivered until you release it.")
-            }
-            Disposal::Delete => {
-                format!("{messages} deleted. You can restore deleted mail for 24 hours.")
-            }
-            Disposal::Release => format!("{messages} will be delivered."),
-            Disposal::Undelete => format!("{messages} restored."),
-            Disposal::Requeue => format!("{are} being tried again."),
-            Disposal::Bounce => format!("{messages} bounced."),
-            Disposal::Redeliver => format!("{are} queued again."),
-            Disposal::Dismiss => {
-                format!("{messages} dismissed. Dismissed mail stays in this list.")
-            }
-            Disposal::Purge => format!("{messages} permanently removed."),
-            Disposal::Discard => return None,
+    pub(super) fn current() -> Option<Self> {
+        let carried = outcome::carried()?;
+        let (verb, ids) = carried.split_once(' ')?;
+        let Outcome::Done(done) = outcome::current()? else {
+            return None;
         };
-        if parameters.gone > 0 {
-            let messages = count(parameters.gone, "message");
-            text = format!("{text} The content of {messages} is no longer kept.");
-        }
         Some(Self {
-            text,
-            is_failure: parameters.n == 0 || parameters.gone > 0,
-            verb: parameters.done.clone(),
-            undo_ids: parameters.ids.clone(),
+            text: done.text,
+            verb: verb.to_owned(),
+            undo_ids: ids.to_owned(),
         })
+    }
+}
+
+/// Adds the words for the result of an action.
+fn confirmed(done: Done, how: Disposal, result: &ActionResult) -> Done {
+    let (changed, gone) = (result.messages, result.without_content);
+    let (messages, are) = (count(changed, "message"), count_is(changed, "message"));
+    let text = match how {
+        _ if changed == 0 && gone == 0 => {
+            "Nothing was changed: the mail has left this list, or needs no such action.".to_owned()
+        }
+        _ if changed == 0 => "Nothing was changed.".to_owned(),
+        Disposal::Hold => {
+            format!("{messages} on hold. Mail on hold is not delivered until you release it.")
+        }
+        Disposal::Delete => {
+            format!("{messages} deleted. You can restore deleted mail for 24 hours.")
+        }
+        Disposal::Release => format!("{messages} will be delivered."),
+        Disposal::Undelete => format!("{messages} restored."),
+        Disposal::Requeue => format!("{are} being tried again."),
+        Disposal::Bounce => format!("{messages} bounced."),
+        Disposal::Redeliver => format!("{are} queued again."),
+        Disposal::Dismiss => format!("{messages} dismissed. Dismissed mail stays in this list."),
+        Disposal::Purge | Disposal::Discard => format!("{messages} permanently removed."),
+    };
+    match (changed, gone) {
+        (1.., 0) => done.saying(text),
+        (0, 0) => done.warning(text),
+        _ => done.warning(format!(
+            "{text} The content of {} is no longer kept.",
+            count(gone, "message")
+        )),
     }
 }
 
@@ -150,14 +159,15 @@ pub(crate) async fn post(
     let given = fields.all("id").flat_map(|ids| ids.split(','));
     let given: Vec<&str> = given.filter(|id| !id.is_empty()).collect();
     if given.is_empty() {
-        return Ok(Redirect::to(&format!("{}/{}", form.base, form.list.path())).into_response());
+        let why = "no message was ticked. Tick the messages first";
+        return Err(Problem::Wrong(why.to_owned()));
     }
     let ids = message_ids(&given)?;
     if fields.get("undo") == "yes" {
         let (verb, states) = opposite(form.how).ok_or_else(no_action)?;
         let how = disposal(verb).ok_or_else(no_action)?;
         let done = form.run(how, states, Selection::Ids(ids), false).await?;
-        return Ok(form.back(verb, &done, &[]));
+        return Ok(form.back(how, &done, &[]));
     }
     form.selected(ids).await
 }
@@ -172,28 +182,30 @@ impl Form<'_> {
         let (rows, others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.state == state);
         if rows.iter().any(|row| has_new_recipient(row, fields)) {
             return Err(Problem::Wrong(
-                "a selected message has more recipients in this list than the page showed. Go back and reload the page"
+                "a selected message has more recipients in this list than the page showed. Check it, and tick it again"
                     .to_owned(),
             ));
         }
         if self.how == Disposal::Bounce && fields.get("confirmed") != "yes" && !rows.is_empty() {
-            return render(&self.ask_to_bounce(rows).await?);
+            return self.ask_to_bounce(rows).await?.show();
         }
         if self.how == Disposal::Purge && fields.get("confirmed") != "yes" && !rows.is_empty() {
             let (yes, then) = consequence(self.how, state, &count(rows.len() as u64, "message"));
             let confirmed = [("confirmed", "yes".to_owned())];
-            return render(&self.question(format!("{yes}?"), vec![then.into()], yes, &confirmed));
+            return self
+                .question(format!("{yes}?"), vec![then.into()], yes, &confirmed)
+                .show();
         }
         // Offer no undo if it would also change other recipients of these messages.
         let can_undo = opposite(self.how)
             .is_some_and(|(_, states)| others.iter().all(|row| !states.contains(&row.state)));
         let ids: Vec<MessageId> = rows.iter().map(|row| row.id).collect();
         if ids.is_empty() {
-            return Ok(self.back(self.verb, &ActionResult::default(), &[]));
+            return Ok(self.back(self.how, &ActionResult::default(), &[]));
         }
         let selection = Selection::Ids(ids.clone());
         let done = self.run(self.how, &[state], selection, false).await?;
-        Ok(self.back(self.verb, &done, if can_undo { &ids } else { &[] }))
+        Ok(self.back(self.how, &done, if can_undo { &ids } else { &[] }))
     }
 
     async fn ask_to_bounce(&self, rows: Vec<MailRow>) -> Result<Question, KvError> {
@@ -245,7 +257,7 @@ impl Form<'_> {
             .await?;
         if found.messages <= fields.get("shown").parse().unwrap_or(0) {
             let done = self.run(self.how, &[state], selection, false).await?;
-            return Ok(self.back(self.verb, &done, &[]));
+            return Ok(self.back(self.how, &done, &[]));
         }
         let (yes, then) = consequence(self.how, state, &count(found.messages, "message"));
         let what = state.word();
@@ -270,7 +282,8 @@ impl Form<'_> {
             ("shown", found.messages.to_string()),
             ("before", before.0.to_string()),
         ];
-        render(&self.question(format!("{yes}?"), sentences, yes, &seen))
+        self.question(format!("{yes}?"), sentences, yes, &seen)
+            .show()
     }
 
     async fn selection(
@@ -342,17 +355,15 @@ impl Form<'_> {
         Ok(done?)
     }
 
-    fn back(&self, verb: &str, done: &ActionResult, undo: &[MessageId]) -> Response {
+    fn back(&self, how: Disposal, result: &ActionResult, undo: &[MessageId]) -> Response {
+        let done = Done::at(format!("{}/{}", self.base, self.list.path()));
+        let done = confirmed(done, how, result);
+        if undo.is_empty() || done.is_warning {
+            return done.into_response();
+        }
         let ids: Vec<String> = undo.iter().map(ToString::to_string).collect();
-        let to = format!(
-            "{}/{}&done={verb}&n={}&gone={}&ids={}",
-            self.base,
-            self.list.path(),
-            done.messages,
-            done.without_content,
-            ids.join(",")
-        );
-        Redirect::to(&to).into_response()
+        let undo = format!("{} {}", self.verb, ids.join(","));
+        done.carrying(undo).into_response()
     }
 }
 
@@ -454,15 +465,14 @@ mod tests {
 
     #[test]
     fn an_action_that_changed_nothing_is_no_success() {
-        let after = |n, gone| {
-            let parameters = Parameters {
-                done: "redeliver".to_owned(),
-                n,
-                gone,
-                ..Parameters::default()
+        let after = |messages, without_content| {
+            let result = ActionResult {
+                messages,
+                without_content,
+                ..ActionResult::default()
             };
-            let last = LastAction::from_parameters(&parameters).unwrap();
-            (last.is_failure, last.text)
+            let done = confirmed(Done::at("/"), Disposal::Redeliver, &result);
+            (done.is_warning, done.text)
         };
         assert_eq!(
             after(2, 0),

@@ -13,19 +13,16 @@ pub(crate) mod first_steps;
 pub(crate) mod live;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_mail::{Domain, Sentence, Timestamp};
+use holdfast_mail::{Domain, Sentence};
 use holdfast_operations::domains::explain::{self, Units};
 use holdfast_operations::domains::state::Audience;
 use holdfast_operations::mail_search::State as MailState;
-use holdfast_operations::self_service::deliver_now::Outcome;
 
-use super::deliver_now::outcome_text;
 use super::session::SignedIn;
 use crate::Portal;
 use crate::domain_status::DomainStatus;
@@ -37,10 +34,6 @@ use crate::page::{Frame, Problem, render};
 use crate::web::filters;
 use first_steps::FirstSteps;
 
-/// How long the page shows the result of "Deliver now". The attempt's time is in the URL, so a bookmark does not show
-/// an old result.
-const ATTEMPT_SHOWN_FOR: Duration = Duration::from_secs(60);
-
 #[derive(Template)]
 #[template(path = "customer/overview/overview.html")]
 struct Page {
@@ -49,8 +42,6 @@ struct Page {
     cards: OverviewCards,
     /// Current settings.
     rules: Vec<Sentence>,
-    notice: String,
-    is_failure: bool,
 }
 
 /// The upper part of the page, which is updated while the page is open.
@@ -124,43 +115,17 @@ fn rules(portal: &Portal, record: &DomainRecord) -> Result<Vec<Sentence>, Proble
     )?)
 }
 
-/// The result of a form, in the page's address.
-#[derive(serde::Deserialize)]
-pub(crate) struct OverviewQuery {
-    /// When the customer asked for delivery, in milliseconds of Unix time.
-    tried: Option<u64>,
-    #[serde(default)]
-    done: String,
-}
-
 pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(done): Query<OverviewQuery>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let summary = Summary::read(&portal, &record)?;
-    let now = holdfast_cluster::now();
-    let is_fresh = |tried: &u64| now.since(Timestamp(*tried)) < ATTEMPT_SHOWN_FOR;
-    let outcome = done
-        .tried
-        .filter(is_fresh)
-        .map(|tried| Outcome::since(&portal.cluster.view(), &record.name, Timestamp(tried)))
-        .transpose()?;
-    let is_too_often = done.done == "often";
     render(&Page {
         frame: Frame::new(&who, record.name.as_str(), "overview"),
         cards: OverviewCards::read(&portal, &who.session.account.name, &record, &summary.status)?,
         rules: rules(&portal, &record)?,
-        notice: match outcome {
-            Some(outcome) => outcome_text(outcome, &summary.status),
-            None if is_too_often => {
-                "You asked for delivery too often. Wait a minute and try again.".to_owned()
-            }
-            None => String::new(),
-        },
-        is_failure: is_too_often || outcome.is_some_and(|it| !it.is_good()),
         summary,
     })
 }

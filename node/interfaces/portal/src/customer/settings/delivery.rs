@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::customers::server_change::{self, ServerChange};
 use holdfast_ledger::{Pause, Refusal, query};
 use holdfast_operations::domains::explain::{BY_MX, primary_of, primary_text};
@@ -15,7 +15,7 @@ use crate::Portal;
 use crate::customer::account;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, count_is, render};
-use crate::web::filters;
+use crate::web::{Done, filters};
 
 /// The lengths of a pause that the page offers, in seconds.
 const TIMES: [(u64, &str); 5] = [
@@ -89,19 +89,35 @@ pub(crate) async fn change(
     let person = posted.who.person();
     let act = DomainActor::new(&portal.cluster, &person, &domain);
     let fields = &posted.fields;
-    match fields.get("do") {
+    let text = match fields.get("do") {
         "pause" => {
             act.pause(Duration::from_secs(fields.number("seconds")?))
-                .await?
+                .await?;
+            "The pause was saved."
         }
-        "end" => act.end_pause().await?,
+        "end" => {
+            portal.cluster.read_barrier().await;
+            let pause = query::policy(&portal.cluster.view(), &domain)?.pause();
+            if pause.is_some_and(|it| it.until.0.to_string() != fields.get("until")) {
+                let why = "the pause was changed after you opened the page";
+                return Err(Problem::Wrong(why.to_owned()));
+            }
+            act.end_pause().await?;
+            "The pause was ended."
+        }
         "server" => {
             let to = act.check_server(fields.get("server")).await?;
             account::confirm(&portal, &posted).await?;
             act.request_server_change(to).await?;
+            "The change of your server's address was requested."
         }
-        "cancel" => act.cancel_server_change().await?,
+        // An old page may cancel a newer change too: that keeps the mail where it goes now.
+        "cancel" => {
+            act.cancel_server_change().await?;
+            "The change of your server's address was cancelled."
+        }
         _ => return Err(Problem::damaged_form()),
-    }
-    Ok(Redirect::to(&format!("/d/{}/delivery", domain.own_name())).into_response())
+    };
+    let done = Done::at(format!("/d/{}/delivery", domain.own_name()));
+    Ok(done.saying(text).into_response())
 }

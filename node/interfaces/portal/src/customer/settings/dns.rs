@@ -17,6 +17,7 @@ use super::signing::badge;
 use crate::Portal;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
+use crate::web::Shown;
 
 /// The shortest time between two checks of a domain, because all nodes ask the DNS and the primary.
 pub(crate) const CHECK_PERIOD: Duration = Duration::from_secs(10);
@@ -70,7 +71,8 @@ pub(crate) async fn check(
         ));
     }
     let found = restored::check(&portal.cluster, &record).await?;
-    page(&portal, &posted.who, &record, Some(found)).await
+    let page = page(&portal, &posted.who, &record, Some(found)).await?;
+    Ok(Shown::Question.page(page))
 }
 
 async fn page(

@@ -10,7 +10,8 @@ use crate::Portal;
 use crate::customer::question::Question;
 use crate::customer::session::{Posted, SignedIn};
 use crate::domain_status::grace::{Grace, end};
-use crate::page::{Frame, Problem, count, render};
+use crate::page::{Frame, Problem, count};
+use crate::web::Done;
 
 pub(crate) async fn ask(
     State(portal): State<Arc<Portal>>,
@@ -27,7 +28,7 @@ pub(crate) async fn ask(
          A bounce that has reached its sender cannot be taken back.",
         count(grace.in_grace, "message")
     );
-    render(&Question {
+    Question {
         frame: Frame::new(&who, record.name.as_str(), "settings"),
         title: "End the grace period now?".to_owned(),
         sentences: vec![grace.text, then.into()],
@@ -36,7 +37,8 @@ pub(crate) async fn ask(
         fields: vec![("id".to_owned(), grace.since.0.to_string())],
         yes: "End the grace period".to_owned(),
         back: "settings".to_owned(),
-    })
+    }
+    .show()
 }
 
 pub(crate) async fn confirm(
@@ -48,5 +50,8 @@ pub(crate) async fn confirm(
     let seen = Timestamp(posted.fields.number("id")?);
     end(&portal, &posted.who.person(), &record.name, seen).await?;
     let name = record.name.own_name();
-    Ok(Redirect::to(&format!("/d/{name}/settings?done=ended")).into_response())
+    let text = "The grace period has ended. The shorter lifetime applies to all queued mail.";
+    Ok(Done::at(format!("/d/{name}/settings"))
+        .saying(text)
+        .into_response())
 }

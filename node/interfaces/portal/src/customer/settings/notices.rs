@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Path, Query, State};
-use axum::response::Response;
+use axum::http::Uri;
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::customers::notice::{Target, TargetKind, shown_address};
 use holdfast_ledger::migration::mail::names;
 use holdfast_ledger::query;
@@ -16,7 +17,7 @@ use holdfast_operations::notices::targets::{self, Line, NewTarget, Targets, id_o
 
 use crate::customer::session::{Fields, Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
-use crate::web::filters;
+use crate::web::{Done, filters, outcome};
 use crate::{Client, Portal};
 
 /// The class in `style.css`, and the word, for the state of a notice.
@@ -32,49 +33,38 @@ fn badge(line: &Line) -> (&'static str, &'static str) {
 #[template(path = "customer/settings/notices.html")]
 struct Page {
     frame: Frame,
-    result: Outcome,
+    /// The signing key of a new webhook. It is shown only once.
+    secret: Option<String>,
     notify_after: Duration,
     targets: Vec<Target>,
     lines: Vec<Line>,
 }
 
-/// The result of the last form.
-#[derive(Default)]
-struct Outcome {
-    text: String,
-    is_failure: bool,
-    /// The words with which a test was not accepted.
-    reply: String,
-    /// The signing key of a new webhook. It is shown only once.
-    secret: String,
+/// Says what became of a test, after the sentences in `before`.
+fn after_test(done: Done, before: &str, sent: &Line) -> Done {
+    let to = &sent.target;
+    let text = match sent.state {
+        "delivered" => return done.saying(format!("{before}{to} has accepted the test.")),
+        "queued" if sent.reply.is_empty() => {
+            format!("The test is on its way to {to}. Reload this page to see the result.")
+        }
+        "queued" => format!("{to} has not accepted the test. It is tried again."),
+        _ => format!("{to} has refused the test."),
+    };
+    done.warning(format!("{before}{text}"))
+        .with_reply(&sent.reply)
 }
 
-impl Outcome {
-    fn good(text: String) -> Self {
-        Self {
-            text,
-            ..Self::default()
-        }
-    }
-
-    fn of_test(sent: &Line) -> Self {
-        let to = &sent.target;
-        let reply = &sent.reply;
-        let text = match sent.state {
-            "delivered" => return Self::good(format!("{to} has accepted the test.")),
-            "queued" if reply.is_empty() => {
-                format!("It is on its way to {to}. Reload this page to see the result.")
-            }
-            "queued" => format!("{to} has not accepted it. It is tried again."),
-            _ => format!("{to} has refused it."),
-        };
-        Self {
-            text,
-            is_failure: true,
-            reply: reply.clone(),
-            ..Self::default()
-        }
-    }
+/// Nobody confirms a webhook, so only a test shows that its URL is right.
+async fn test_new_webhook(targets: &Targets<'_>, added: Target, done: Done) -> Done {
+    let done = match targets.test(&id_of(&added)).await {
+        Ok(sent) => after_test(done, "The webhook was added. ", &sent),
+        Err(error) => done.warning(format!(
+            "The webhook was added, but not tested: {}.",
+            error.for_customers()
+        )),
+    };
+    done.carrying(added.secret)
 }
 
 impl Portal {
@@ -92,12 +82,15 @@ pub(crate) async fn show(
     who: SignedIn,
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
-    page(
-        &portal,
-        &who,
-        &who.domain(&portal, &name)?.name,
-        Outcome::default(),
-    )
+    let domain = &who.domain(&portal, &name)?.name;
+    let view = portal.cluster.view();
+    render(&Page {
+        frame: Frame::new(&who, domain.as_str(), "notices"),
+        secret: outcome::carried(),
+        notify_after: query::policy(&view, domain)?.notify_after,
+        targets: query::targets(&view, Some(domain))?,
+        lines: targets::lines(&view, Some(domain))?,
+    })
 }
 
 pub(crate) async fn change(
@@ -109,7 +102,8 @@ pub(crate) async fn change(
     let person = who.person();
     let targets = portal.targets(&person, &domain);
     let target = fields.get("target");
-    let result = match fields.get("do") {
+    let done = Done::at(format!("/d/{}/notices", domain.own_name()));
+    let done = match fields.get("do") {
         "add" => {
             let new = NewTarget {
                 address: fields.get("address"),
@@ -119,43 +113,24 @@ pub(crate) async fn change(
             let added = targets.add(&new).await?;
             let to = shown_address(&added);
             match added.kind() {
-                TargetKind::Mail => Outcome::good(format!(
+                TargetKind::Mail => done.saying(format!(
                     "A mail with a code is on its way to {to}. Open its link, or enter the code here."
                 )),
-                _ => Outcome {
-                    secret: added.secret,
-                    ..Outcome::good(format!("Notices go to {to} from now on."))
-                },
+                _ => test_new_webhook(&targets, added, done).await,
             }
         }
         "confirm" => {
             let to = targets.confirm(target, fields.get("code")).await?.address;
-            Outcome::good(format!("Notices go to {to} from now on."))
+            done.saying(format!("Notices go to {to} from now on."))
         }
-        "test" => Outcome::of_test(&targets.test(target).await?),
+        "test" => after_test(done, "", &targets.test(target).await?),
         "remove" => {
             let to = shown_address(&targets.remove(target).await?);
-            Outcome::good(format!("Notices no longer go to {to}."))
+            done.saying(format!("Notices no longer go to {to}."))
         }
         _ => return Err(Problem::damaged_form()),
     };
-    page(&portal, &who, &domain, result)
-}
-
-fn page(
-    portal: &Portal,
-    who: &SignedIn,
-    domain: &Domain,
-    result: Outcome,
-) -> Result<Response, Problem> {
-    let view = portal.cluster.view();
-    render(&Page {
-        frame: Frame::new(who, domain.as_str(), "notices"),
-        result,
-        notify_after: query::policy(&view, domain)?.notify_after,
-        targets: query::targets(&view, Some(domain))?,
-        lines: targets::lines(&view, Some(domain))?,
-    })
+    Ok(done.into_response())
 }
 
 /// The link in a mail. Its reader needs no account: the code shows that the mailbox is theirs.
@@ -174,7 +149,13 @@ struct Consent {
     about: String,
     address: String,
     is_confirmed: bool,
-    is_removed: bool,
+}
+
+/// The page for a mailbox's owner who has stopped the notices, and whose link has ended with them.
+#[derive(Template)]
+#[template(path = "customer/settings/no_consent.html")]
+struct NoConsent {
+    frame: Frame,
 }
 
 impl Link {
@@ -204,7 +185,6 @@ impl Consent {
             ),
             address: target.address,
             is_confirmed: target.confirmed,
-            is_removed: false,
         }
     }
 }
@@ -214,6 +194,10 @@ pub(crate) async fn ask(
     State(portal): State<Arc<Portal>>,
     Query(link): Query<Link>,
 ) -> Result<Response, Problem> {
+    if link.target.is_empty() {
+        let frame = Frame::anonymous();
+        return render(&NoConsent { frame });
+    }
     let (owner, target) = link.mailbox(&portal)?;
     render(&Consent::new(owner.as_ref(), target))
 }
@@ -222,9 +206,10 @@ pub(crate) async fn answer(
     State(portal): State<Arc<Portal>>,
     Query(link): Query<Link>,
     Client(from): Client,
+    url: Uri,
     fields: Fields,
 ) -> Result<Response, Problem> {
-    let (owner, mut target) = link.mailbox(&portal)?;
+    let (owner, target) = link.mailbox(&portal)?;
     let person = Person {
         who: holdfast_ledger::MAILBOX_OWNER.to_owned(),
         from: from.to_string(),
@@ -234,14 +219,13 @@ pub(crate) async fn answer(
         person: &person,
         owner: owner.as_ref(),
     };
-    let is_removed = fields.get("do") == "stop";
-    if is_removed {
+    if fields.get("do") == "stop" {
         targets.remove(&link.target).await?;
-    } else if !target.confirmed {
-        target = targets.confirm(&link.target, &link.code).await?;
+        let text = format!("{} gets no more notices.", target.address);
+        return Ok(Done::at(url.path()).saying(text).into_response());
     }
-    render(&Consent {
-        is_removed,
-        ..Consent::new(owner.as_ref(), target)
-    })
+    if !target.confirmed {
+        targets.confirm(&link.target, &link.code).await?;
+    }
+    Ok(Done::at(url.to_string()).into_response())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::customers::colleague::{self, Colleague, INVITATION_TIME, Invitation};
 use holdfast_mail::Domain;
 use holdfast_operations::accounts::departure::Departure;
@@ -15,13 +15,12 @@ use crate::Portal;
 use crate::customer::account;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
-use crate::web::filters;
+use crate::web::{Done, filters, outcome};
 
 #[derive(Template)]
 #[template(path = "customer/settings/people.html")]
 struct Page {
     frame: Frame,
-    result: String,
     /// The link of a new invitation. It is shown only once.
     link: String,
     /// Each with whether this account may remove it.
@@ -76,11 +75,8 @@ pub(crate) async fn change(
         }
         _ => return Err(Problem::damaged_form()),
     };
-    render(&Page {
-        result,
-        link,
-        ..page(&portal, who, &domain)?
-    })
+    let done = Done::at(format!("/d/{}/people", domain.own_name()));
+    Ok(done.saying(result).carrying(link).into_response())
 }
 
 fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Problem> {
@@ -98,8 +94,7 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
     }
     Ok(Page {
         frame: Frame::new(who, domain.as_str(), "people"),
-        result: String::new(),
-        link: String::new(),
+        link: outcome::carried().unwrap_or_default(),
         colleagues,
         invitations,
         may_read: account.may_read,

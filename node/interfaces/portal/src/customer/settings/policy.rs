@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use axum::extract::{Path, Query, State};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::{
     Command, Filter, KvError, KvRead, NETWORKS_MAX, PickupAcl, Policy, PolicyChange, Probation,
     SenderCheck, WhileUp, query,
@@ -22,7 +22,7 @@ use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted, SignedIn};
 use crate::domain_status::grace::Grace;
 use crate::page::{Frame, Problem, render, span_in_words};
-use crate::web::filters;
+use crate::web::{Done, filters};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -66,21 +66,12 @@ struct Page {
     /// How long finished mail is kept.
     kept: String,
     grace: Option<Grace>,
-    /// The result of the last form.
-    notice: &'static str,
-}
-
-#[derive(serde::Deserialize)]
-pub(crate) struct Parameters {
-    #[serde(default)]
-    done: String,
 }
 
 pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let view = portal.cluster.view();
@@ -142,14 +133,6 @@ pub(crate) async fn show(
             mail::kept_delivered(&policy)
         ),
         grace: Grace::read(&portal, &view, &record.name)?,
-        notice: match parameters.done.as_str() {
-            "yes" => "Saved.",
-            "same" => "Nothing was saved, because you have changed nothing.",
-            "ended" => {
-                "The grace period has ended. The shorter lifetime applies to all queued mail."
-            }
-            _ => "",
-        },
     })
 }
 
@@ -264,7 +247,7 @@ pub(crate) async fn change(
         let scope = Scope::Domain(domain.clone());
         let shortened = lifetime::foresee(&portal.cluster, scope, commands.clone()).await?;
         if let Some(shortened) = shortened.filter(|it| it.refusal().is_some()) {
-            return render(&Question {
+            return Question {
                 frame: Frame::new(&posted.who, domain.as_str(), "settings"),
                 title: "Let queued mail expire now?".to_owned(),
                 sentences: shortened.sentences(),
@@ -273,18 +256,25 @@ pub(crate) async fn change(
                 fields: fields.again(&[("expire_now", "yes".to_owned())]),
                 yes: "Save, and let this mail expire".to_owned(),
                 back: "settings".to_owned(),
-            });
+            }
+            .show();
         }
     }
     let current = query::pickup_acl(&portal.cluster.view(), &domain)?;
     if let Some(pickup_acl) = pickup_acl(fields, current)? {
         commands.push(Command::SetPickupAcl { domain, pickup_acl });
     }
-    let done = if commands.is_empty() { "same" } else { "yes" };
+    let text = if commands.is_empty() {
+        "Nothing was saved, because you have changed nothing."
+    } else {
+        "Saved."
+    };
     for command in commands {
         portal.change(&posted.who.person(), command).await?;
     }
-    Ok(Redirect::to(&format!("/d/{name}/settings?done={done}")).into_response())
+    Ok(Done::at(format!("/d/{name}/settings"))
+        .saying(text)
+        .into_response())
 }
 
 /// The settings that the customer has changed.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, Query, State};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::query::DomainRecord;
 use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_net::rate_limit::RateLimit;
@@ -16,7 +16,8 @@ use holdfast_operations::whereabouts::what_reply_means;
 use super::dns::CHECK_PERIOD;
 use crate::Portal;
 use crate::customer::session::{Posted, SignedIn};
-use crate::page::{Frame, Problem, render};
+use crate::page::{Frame, Problem, render, with_parameter};
+use crate::web::{Done, outcome};
 
 /// Test messages of one domain within [`CHECK_PERIOD`].
 const CHECKS_MAX: u32 = 2;
@@ -53,7 +54,6 @@ struct Page {
     /// Problems with the nodes' published addresses. Only the operator can fix them.
     warnings: Vec<String>,
     mailbox: String,
-    answer: Option<Answer>,
 }
 
 pub(crate) async fn show(
@@ -63,7 +63,8 @@ pub(crate) async fn show(
     Query(asked): Query<SetupQuery>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
-    let mailbox = format!("postmaster@{}", record.name.to_unicode());
+    let postmaster = || format!("postmaster@{}", record.name.to_unicode());
+    let mailbox = outcome::carried().unwrap_or_else(postmaster);
     let page = page(&portal, &who, &record, &asked.product, mailbox).await;
     render(&page)
 }
@@ -84,12 +85,18 @@ pub(crate) async fn test(
     let mailbox = posted.fields.get("mailbox").to_owned();
     let person = posted.who.person();
     let tested = test_message::send(&portal.cluster, &person, &record, &mailbox).await?;
-    let product = posted.fields.get("for");
-    let page = page(&portal, &posted.who, &record, product, mailbox).await;
-    render(&Page {
-        answer: Some(answer(&tested)),
-        ..page
-    })
+    let path = format!("/d/{}/setup", record.name.own_name());
+    let done = Done::at(with_parameter(&path, "for", posted.fields.get("for")));
+    let answer = answer(&tested);
+    let done = if answer.is_good {
+        done.saying(answer.text)
+    } else {
+        done.warning(answer.text)
+    };
+    Ok(done
+        .with_reply(&answer.reply)
+        .carrying(mailbox)
+        .into_response())
 }
 
 async fn page(
@@ -123,7 +130,6 @@ async fn page(
         guide: steps,
         warnings,
         mailbox,
-        answer: None,
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use holdfast_mail::Domain;
 use holdfast_mail::Sentence;
 use holdfast_mail::checkup::{Finding, Weight};
@@ -14,7 +14,7 @@ use crate::Portal;
 use crate::customer::question::Question;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
-use crate::web::filters;
+use crate::web::{Done, Shown, filters};
 
 #[derive(Template)]
 #[template(path = "customer/settings/signing.html")]
@@ -67,22 +67,39 @@ pub(crate) async fn change(
 ) -> Result<Response, Problem> {
     let domain = who.domain(&portal, &name)?.name;
     let person = who.person();
-    match fields.get("do") {
+    let text = match fields.get("do") {
         "check" => {
             let check = signing::check(&portal.cluster, &domain).await?;
             portal.dmarc.forget(&domain);
-            return page(&portal, &who, &domain, Some(check));
+            return Ok(Shown::Question.page(page(&portal, &who, &domain, Some(check))?));
         }
-        "make" => signing::make_key(&portal.cluster, &person, &domain).await?,
-        "ask" => return render(&question(&who, &domain)),
-        "stop" => signing::stop(&portal.cluster, &person, &domain).await?,
+        "make" => {
+            signing::make_key(&portal.cluster, &person, &domain).await?;
+            "A key was created. Add its record to your DNS."
+        }
+        "ask" => return question(&who, &domain, newest_selector(&portal, &domain)?).show(),
+        "stop" => {
+            portal.cluster.read_barrier().await;
+            if fields.get("selector") != newest_selector(&portal, &domain)? {
+                return Err(Problem::stale_page());
+            }
+            signing::stop(&portal.cluster, &person, &domain).await?;
+            "Signing was stopped, and your keys were deleted."
+        }
         _ => return Err(Problem::damaged_form()),
-    }
+    };
     portal.dmarc.forget(&domain);
-    Ok(Redirect::to(&format!("/d/{domain}/signing")).into_response())
+    let done = Done::at(format!("/d/{domain}/signing"));
+    Ok(done.saying(text).into_response())
 }
 
-fn question(who: &SignedIn, domain: &Domain) -> Question {
+/// Names the keys that a question is about. Empty: there are none.
+fn newest_selector(portal: &Portal, domain: &Domain) -> Result<String, Problem> {
+    let newest = signing::keys(&portal.cluster, domain)?.into_iter().next();
+    Ok(newest.map(|key| key.selector).unwrap_or_default())
+}
+
+fn question(who: &SignedIn, domain: &Domain, selector: String) -> Question {
     let sentences = [
         "Your keys are deleted, and mail that you send through us is not signed any more.",
         "Other servers may reject it until a new key is in your DNS.",
@@ -93,7 +110,10 @@ fn question(who: &SignedIn, domain: &Domain) -> Question {
         sentences: sentences.map(Sentence::from).into(),
         messages: Vec::new(),
         path: "signing",
-        fields: vec![("do".to_owned(), "stop".to_owned())],
+        fields: vec![
+            ("do".to_owned(), "stop".to_owned()),
+            ("selector".to_owned(), selector),
+        ],
         yes: "Stop signing".to_owned(),
         back: "signing".to_owned(),
     }

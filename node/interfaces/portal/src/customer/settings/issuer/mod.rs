@@ -7,7 +7,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use holdfast_ledger::issuer::Issuer;
 use holdfast_ledger::{Refusal, query};
 use holdfast_mail::own_sentences::without_error_numbers;
@@ -18,7 +18,7 @@ use crate::customer::account;
 use crate::customer::question::Question;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
-use crate::web::filters;
+use crate::web::{Done, Shown, filters};
 use crate::{Portal, single_sign_on};
 pub(crate) use test_result::tested;
 
@@ -29,7 +29,6 @@ const PATH: &str = "single-sign-on";
 #[template(path = "customer/settings/issuer.html")]
 struct Page {
     frame: Frame,
-    is_renewed: bool,
     chosen: Option<IssuerView>,
     /// Only the account's own proposal.
     proposed: Option<IssuerView>,
@@ -98,7 +97,8 @@ pub(crate) async fn change(
     }
     let chooser = chooser(&portal, who, &domain);
     let named = || named_issuer(&portal, &domain, fields.get("id"));
-    match fields.get("do") {
+    let done = Done::at(format!("/d/{}/{PATH}", domain.own_name()));
+    let done = match fields.get("do") {
         "propose" => {
             chooser
                 .propose(
@@ -106,36 +106,40 @@ pub(crate) async fn change(
                     fields.get("client_id"),
                     fields.get("secret"),
                 )
-                .await?
+                .await?;
+            done.saying("Saved. Test the sign-in next.")
         }
         "test" => {
             let issuer = named()?;
             let begun =
                 single_sign_on::begin_test(&portal, who, &headers, &domain, &issuer).await?;
-            return begun.or_else(|failure| test_result::failed(who, &domain, &failure));
+            let page = begun.or_else(|failure| test_result::failed(who, &domain, &failure))?;
+            return Ok(Shown::Step.page(page));
         }
         "choose" => {
             let id = named()?.id;
             account::confirm(&portal, &posted).await?;
             chooser.choose(id).await?;
+            done.saying("Single sign-on was turned on.")
         }
         "renew" => {
             let id = named()?.id;
             account::confirm(&portal, &posted).await?;
             chooser.renew_secret(id, fields.get("secret")).await?;
-            return render(&Page {
-                is_renewed: true,
-                ..page(&portal, who, &domain)?
-            });
+            done.warning(
+                "The new secret is saved, but not tested. If it is wrong, your users cannot sign in. Test the sign-in \
+                 now.",
+            )
         }
-        "ask" => return render(&question(who, &domain, named()?.into())),
+        "ask" => return question(who, &domain, named()?.into()).show(),
         "remove" => {
             let id = named()?.id;
             chooser.remove(id).await?;
+            done.saying("The identity provider was removed.")
         }
         _ => return Err(Problem::damaged_form()),
-    }
-    Ok(Redirect::to(&format!("/d/{}/{PATH}", domain.own_name())).into_response())
+    };
+    Ok(done.into_response())
 }
 
 fn chooser<'a>(portal: &'a Portal, who: &SignedIn, domain: &'a Domain) -> Chooser<'a> {
@@ -151,7 +155,7 @@ fn chooser<'a>(portal: &'a Portal, who: &SignedIn, domain: &'a Domain) -> Choose
 fn named_issuer(portal: &Portal, domain: &Domain, id: &str) -> Result<Issuer, Problem> {
     let id = u128::from_str_radix(id, 16).map_err(|_| Problem::damaged_form())?;
     let found = issuer::find(&portal.cluster, domain, &id.to_be_bytes())?;
-    found.ok_or_else(|| Problem::Wrong("the page is out of date. Go back and reload it".to_owned()))
+    found.ok_or_else(Problem::stale_page)
 }
 
 fn obstacle(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Option<Refusal>, Problem> {
@@ -185,7 +189,6 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
     let is_linked = |issuer: &Issuer| account.links.iter().any(|link| link.issuer == issuer.id);
     Ok(Page {
         frame: Frame::new(who, domain.as_str(), PATH),
-        is_renewed: false,
         is_linked: chosen.as_ref().is_some_and(is_linked),
         chosen: chosen.map(IssuerView::from),
         proposed: proposed

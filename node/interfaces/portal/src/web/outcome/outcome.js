@@ -1,0 +1,18 @@
+// Keeps the result of a form from being repeated or from growing old. The pages work without it.
+"use strict";
+
+// Removes the confirmation of the last form. An error stays.
+function dropConfirmation() {
+  document.querySelector("#outcome[role=status]")?.remove();
+}
+
+(() => {
+  const LIVE_PAGE_MS = 10000;
+  // This turns the answer to a POST into an ordinary entry of the history, so reload and Back send nothing again.
+  const page = document.getElementById("outcome")?.dataset.page ?? location.href;
+  history.replaceState(history.state, "", page);
+  // The browser may keep the page for Back.
+  addEventListener("pagehide", dropConfirmation);
+  // A page that updates itself may soon contradict the confirmation.
+  if (document.querySelector("#live, [data-live]:not(#updated)")) setTimeout(dropConfirmation, LIVE_PAGE_MS);
+})();
