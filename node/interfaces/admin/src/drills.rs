@@ -61,7 +61,7 @@ pub(super) async fn run(
 pub(super) async fn stop(cluster: &Cluster, person: &Person) -> Result<wire::Drill, Error> {
     Ok(drill::report(
         cluster,
-        control::stop(cluster, person).await?,
+        control::stop(cluster, person, control::running(cluster)?).await?,
     ))
 }
 

@@ -86,6 +86,7 @@ fn as_json(event: &Event) -> Value {
         "at": output::rfc3339(event.at_ms),
         "kind": event.kind,
         "good": event.good,
+        "colour": output::non_empty(&event.colour),
         "text": event.text,
         "node": output::non_empty(&event.node),
         "domain": output::non_empty(&event.domain),

@@ -44,12 +44,26 @@ pub async fn begin(
     Ok(id)
 }
 
-/// Ends the failure at every node that answers.
-pub fn stop<'a>(cluster: &'a Cluster, person: &'a Person) -> BoxFuture<'a, Result<Drill, Error>> {
+pub fn running(cluster: &Cluster) -> Result<MessageId, Error> {
+    let drill = cluster.drill_under_way()?.map(|drill| drill.id);
+    drill.ok_or_else(|| Error::not_found("No drill is running.").with(Fix::NotNeeded))
+}
+
+/// Whether the failure is over at this node. The drill still runs until its report is written.
+pub fn is_failure_over(cluster: &Cluster, id: MessageId) -> bool {
+    cluster.fault_injector().is_done_with(id)
+}
+
+/// Ends the failure of this drill at every node that answers. Another drill is not affected.
+pub fn stop<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    id: MessageId,
+) -> BoxFuture<'a, Result<Drill, Error>> {
     Box::pin(async move {
-        let open = cluster.drill_under_way()?;
+        let drill = cluster.drill_under_way()?.filter(|drill| drill.id == id);
         let drill =
-            open.ok_or_else(|| Error::not_found("No drill is running.").with(Fix::NotNeeded))?;
+            drill.ok_or_else(|| Error::conflict("this drill has ended already").unchanged())?;
         let members = cluster.members();
         let stops = members
             .iter()

@@ -71,6 +71,7 @@ impl Coordinator {
             domain: Domain::parse(DRILL_DOMAIN).ok()?,
             timeline: Timeline {
                 kind: drill.plan.kind(),
+                planned_ms: drill.plan.duration_ms,
                 ..Timeline::default()
             },
             cluster,

@@ -20,6 +20,8 @@ pub(super) struct Tally(Vec<Canary>);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timeline {
     pub(super) kind: DrillKind,
+    /// How long the failure was to last.
+    pub(super) planned_ms: u64,
     pub(super) injected: Option<u64>,
     pub(super) healed: Option<u64>,
     /// When a new leader was first seen.
@@ -147,10 +149,7 @@ fn verdict(
     if let Some(why) = &timeline.stopped {
         return (DrillVerdict::Stopped, why.clone());
     }
-    let lasted = timeline
-        .healed
-        .unwrap_or(0)
-        .saturating_sub(timeline.injected.unwrap_or(0));
+    let seconds = timeline.planned_ms.div_ceil(1000);
     if timeline.kind == DrillKind::NodeBlocked {
         if !timeline.was_refused {
             return failed(
@@ -159,8 +158,7 @@ fn verdict(
         }
         if timeline.taken_over.is_none() {
             return failed(format!(
-                "no other node delivered within {} s, while the node was refused",
-                lasted / 1000
+                "no other node delivered within {seconds} s, while the node was refused"
             ));
         }
         // No connection breaks in this kind of drill, so a duplicate is a fault.
@@ -170,8 +168,7 @@ fn verdict(
     }
     if timeline.leader_failed && timeline.led.is_none() {
         return failed(format!(
-            "no other node became leader within {} s; an election over long-distance links may take longer than that",
-            lasted / 1000
+            "no other node became leader within {seconds} s; an election over long-distance links may take longer than that"
         ));
     }
     if refused > 0 {
@@ -241,6 +238,7 @@ mod tests {
     fn timeline() -> Timeline {
         Timeline {
             kind: DrillKind::LeaderLoss,
+            planned_ms: 4_000,
             injected: Some(2_000),
             healed: Some(6_000),
             led: Some(3_300),
@@ -351,9 +349,12 @@ mod tests {
     fn a_drill_without_a_new_leader_has_failed() {
         let leaderless = Timeline {
             led: None,
+            planned_ms: 1_000,
+            healed: Some(2_990),
             ..timeline()
         };
         let report = tally().report(&all(), &leaderless);
+        assert!(report.why.contains(" within 1 s;"), "{}", report.why);
         assert_eq!(report.verdict(), DrillVerdict::Failed, "{}", report.why);
         let mut refused = tally();
         refused.send();

@@ -11,6 +11,7 @@ use holdfast_mail::readable::count;
 use holdfast_mail::{Advised, NodeId, mutant};
 use tokio::time::{Instant, sleep};
 
+use crate::audit::{commit, deadline};
 use crate::readiness::inbound;
 use crate::{Error, Kind, Person};
 
@@ -66,9 +67,11 @@ pub fn set<'a>(
             let fix = "repeat this at a node that `holdfast status` does not call cut off";
             return Err(Error::conflict(why).operator_fix(fix));
         }
-        person
-            .execute(cluster, Command::SetDrained { node, drained })
-            .await?;
+        // The ledger's own sentence has only the node's id.
+        let verb = if drained { "drained" } else { "undrained" };
+        let says = format!("{verb} node {}", name_of(cluster, node));
+        let command = person.says(says, Command::SetDrained { node, drained });
+        commit(cluster, command, deadline()).await?;
         // The entry is committed. This node applies it a moment later.
         let until = Instant::now() + APPLY_TIME_MAX;
         while !is_done() && Instant::now() < until {
@@ -145,22 +148,14 @@ fn would_drain(
         brief: Some(refusal.why.clone()),
         ..conflict(refusal)
     })?;
-    // A node that accepts no mail itself takes nothing away from senders.
-    let mut accepting = cluster.note_reports(reports);
-    accepting.retain(|it| !unreachable.contains(&it.id));
-    if matches!(&accepting[..], [only] if only.id == node) {
-        let others = members.iter().filter(|it| it.id != node);
-        let why = format!(
-            "no other node accepts mail from senders ({}), so without {name} the cluster would accept none",
-            Vec::from_iter(others.map(|it| it.name.as_str())).join(", ")
-        );
-        let fix = "see in `holdfast doctor --cluster` why the other nodes accept no mail, and fix that first";
-        return Err(Error::conflict(why).unchanged().operator_fix(fix));
-    }
     // Check that the other nodes have all mail. For a node that does not answer, stopping it takes no copy away.
     if own.is_some_and(Fitness::answers) {
         membership::may_spare(cluster, reports, node).map_err(conflict)?;
     }
+    // This check comes last, because its advice is safe only if the others have passed.
+    let accepting = cluster.note_reports(reports).into_iter().map(|it| it.id);
+    let accepting = Vec::from_iter(accepting.filter(|it| !unreachable.contains(it)));
+    may_close_port(&members, &accepting, node, &name)?;
     Ok(if cluster.drained_since(node).is_some() {
         format!("{name} is drained already")
     } else {
@@ -169,6 +164,30 @@ fn would_drain(
             voters(&members).count()
         )
     })
+}
+
+/// Refuses to drain the last node that accepts mail from senders. The nodes check each other's port 25, and a firewall
+/// between them makes that a false alarm. So the advice has a way on.
+fn may_close_port(
+    members: &[MemberState],
+    accepting: &[NodeId],
+    node: NodeId,
+    name: &str,
+) -> Result<(), Error> {
+    if accepting != [node] {
+        return Ok(());
+    }
+    let others = members.iter().filter(|it| it.id != node);
+    let why = format!(
+        "no other node accepts mail from senders ({}), so without {name} the cluster would accept none",
+        Vec::from_iter(others.map(|it| it.name.as_str())).join(", ")
+    );
+    let fix = format!(
+        "see in `holdfast doctor --cluster` why the other nodes accept no mail, and fix that first. If senders do \
+         reach them, and only the nodes cannot connect to each other's port 25, {name} is safe to stop without a \
+         drain: systemctl stop 'holdfast*.socket' holdfast.service"
+    );
+    Err(Error::conflict(why).unchanged().operator_fix(fix))
 }
 
 /// The text of the next step, and whether the drained node has finished all its work.
@@ -351,5 +370,20 @@ mod tests {
             "waiting until its leases have expired, because it does not answer, to finish delivering for 1 domain"
         );
         assert!(Duties { leases: 0, ..gone }.is_free());
+    }
+
+    #[test]
+    fn the_last_node_that_accepts_mail_is_not_drained_but_the_advice_has_a_way_on() {
+        let members = [1, 2, 3].map(|id| member(id, true, false));
+        let drain_n1 = |accepting: &[NodeId]| may_close_port(&members, accepting, NodeId(1), "n1");
+        assert!(drain_n1(&[NodeId(1), NodeId(3)]).is_ok());
+        // A node that accepts no mail itself takes nothing away from senders.
+        assert!(drain_n1(&[]).is_ok());
+        let text = drain_n1(&[NodeId(1)]).unwrap_err().for_operators().text();
+        assert!(text.contains("from senders (n2, n3)"), "{text}");
+        assert!(
+            text.contains("n1 is safe to stop without a drain"),
+            "{text}"
+        );
     }
 }

@@ -1,6 +1,8 @@
 //! The table of the kinds of events, apart from those in the tables of `faults/`. The manual's page about events is made
 //! from these tables. Programs read the names, so a released one never changes.
 
+use holdfast_operations::domains::state::Colour;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind {
     pub name: &'static str,
@@ -9,16 +11,20 @@ pub struct Kind {
     /// The name of the alert, and of its runbook. Empty: there is none.
     pub alert: &'static str,
     pub meaning: &'static str,
+    /// How grave the event is, if it is bad news. The event of a domain's problem has that problem's colour instead.
+    pub(super) colour: Colour,
 }
 
-/// Makes a constant of each row, and a list that cannot lack one. A row's comment is its meaning.
+/// Makes a constant of each row, and a list that cannot lack one. A row's comment is its meaning. A row that
+/// names no colour is yellow.
 macro_rules! kinds {
-    ($list:ident: $($(#[doc = $meaning:literal])+ $kind:ident = $name:literal, $end:literal, $alert:literal;)+) => {
+    ($list:ident: $($(#[doc = $meaning:literal])+ $kind:ident = $name:literal, $end:literal, $alert:literal $(, $colour:ident)?;)+) => {
         $(pub(crate) const $kind: Kind = Kind {
             name: $name,
             end: $end,
             alert: $alert,
             meaning: concat!($($meaning),+),
+            colour: [$(Colour::$colour,)? Colour::Yellow][0],
         };)+
         pub static $list: &[Kind] = &[$($kind),+];
     };
@@ -39,13 +45,13 @@ kinds! {
     /// A node runs another version than before.
     NODE_VERSION = "node_version", "", "";
     /// Two nodes run, but the link from one to the other carries no mail, or allows no new connection.
-    LINK_BROKEN = "link_broken", "link_works", "HoldfastLinkBroken";
+    LINK_BROKEN = "link_broken", "link_works", "HoldfastLinkBroken", Red;
     /// A node lacks copies of messages, and is fetching them.
     COPIES_MISSING = "copies_missing", "copies_complete", "HoldfastCopiesMissing";
     /// No node that answers can read a certain message.
-    MESSAGE_UNREADABLE = "message_unreadable", "no_message_damaged", "HoldfastMailDamaged";
+    MESSAGE_UNREADABLE = "message_unreadable", "no_message_damaged", "HoldfastMailDamaged", Red;
     /// A message has no good copy, and is on hold.
-    MESSAGE_DAMAGED = "message_damaged", "no_message_damaged", "HoldfastMailDamaged";
+    MESSAGE_DAMAGED = "message_damaged", "no_message_damaged", "HoldfastMailDamaged", Red;
     /// A node's data differs from that of the other nodes.
     STATE_DIFFERS = "state_differs", "state_differs_no_more", "HoldfastStatesDiffer";
     /// Two processes claim to be the same node.
@@ -91,6 +97,8 @@ kinds! {
     ZONE_UNCHECKED = "zone_unchecked", "zone_unchecked_no_more", "";
     /// The primary cannot be reached.
     PRIMARY_DOWN = "primary_down", "primary_up", "";
+    /// Senders find a node, but the MX records have a fault.
+    DNS_FAULT = "dns_fault", "dns_fault_no_more", "";
     /// The first MX was the primary, and is now another server.
     PRIMARY_MOVED = "primary_moved", "primary_moved_no_more", "";
     /// The primary demands something of the nodes, such as a login.
@@ -118,7 +126,7 @@ kinds! {
     /// The domain has mail that has expired and bounced.
     MAIL_EXPIRED = "mail_expired", "mail_expired_no_more", "";
     /// Mail has expired, and its sender got no bounce.
-    MAIL_MISSED = "mail_missed", "mail_missed_no_more", "HoldfastMailMissed";
+    MAIL_MISSED = "mail_missed", "mail_missed_no_more", "HoldfastMailMissed", Red;
     /// No mail waits any more, but some was not delivered. This comes in place of `mail_drained`.
     MAIL_UNDELIVERED = "mail_undelivered", "", "";
     /// Bounces to unauthenticated senders wait, because the domain has reached its limit.

@@ -30,6 +30,7 @@ use holdfast_mail::readable::count;
 use holdfast_operations::Error;
 use holdfast_operations::domains::explain::{BY_MX, primary_text};
 use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange, Published};
+use holdfast_operations::domains::state::Colour;
 use holdfast_operations::mail_search::domains_with_missed_mail;
 use holdfast_operations::watch::Surveys;
 use holdfast_report_proto as report;
@@ -298,22 +299,24 @@ struct Fault {
 
 impl Events {
     fn add(&mut self, kind: kinds::Kind, is_good: bool, text: String) -> &mut report::Event {
-        let event = self.add_named(kind.name, is_good, text);
+        let colour = if is_good { Colour::Green } else { kind.colour };
+        let event = self.add_named(kind.name, colour, text);
         event.alert = kind.alert.into();
         event
     }
 
     fn end(&mut self, kind: kinds::Kind, text: String) -> &mut report::Event {
         debug_assert!(!kind.end.is_empty(), "{} has no end", kind.name);
-        self.add_named(kind.end, true, text)
+        self.add_named(kind.end, Colour::Green, text)
     }
 
     /// `kind` must come from a row of `kinds.rs` or `faults/`, or the manual lacks it.
-    fn add_named(&mut self, kind: &str, is_good: bool, text: String) -> &mut report::Event {
+    fn add_named(&mut self, kind: &str, colour: Colour, text: String) -> &mut report::Event {
         self.list.push(report::Event {
             at_ms: self.at.0,
             kind: kind.into(),
-            good: is_good,
+            good: colour == Colour::Green,
+            colour: colour.word().into(),
             text,
             ..report::Event::default()
         });
@@ -342,12 +345,17 @@ impl Events {
                 (None, Some(text)) => {
                     // Nobody can mend logged time, so it must not keep the exit code at 3.
                     let is_remark = *fault == LOG_AHEAD;
-                    let event = self.add_named(kinds.begins, is_remark, text.clone());
+                    let colour = if is_remark {
+                        Colour::Green
+                    } else {
+                        fault.gravity.colour()
+                    };
+                    let event = self.add_named(kinds.begins, colour, text.clone());
                     event.remark = is_remark;
                     event.alert = fault.alert.into();
                 }
                 (Some(_), None) => {
-                    self.add_named(kinds.ends, true, kinds.says_at_end.into());
+                    self.add_named(kinds.ends, Colour::Green, kinds.says_at_end.into());
                 }
                 _ => {}
             }

@@ -1,5 +1,6 @@
 //! Events about the nodes.
 
+use holdfast_operations::domains::state::Colour;
 use holdfast_report_proto as report;
 
 use super::{Events, kinds};
@@ -64,12 +65,16 @@ impl Events {
             let Some(kinds) = &fault.events else { continue };
             match (was.text_of(fault), is.text_of(fault)) {
                 (None, Some(text)) => {
-                    self.add_named(kinds.begins, false, text.clone())
+                    self.add_named(kinds.begins, fault.gravity.colour(), text.clone())
                         .alert
                         .extend(fault.alert);
                 }
                 (Some(_), None) => {
-                    self.add_named(kinds.ends, true, format!("{name} {}", kinds.says_at_end));
+                    self.add_named(
+                        kinds.ends,
+                        Colour::Green,
+                        format!("{name} {}", kinds.says_at_end),
+                    );
                 }
                 _ => {}
             }

@@ -54,6 +54,7 @@ impl Topic {
             Kind::IssuerUnused => Self::Other(kinds::ISSUER_UNUSED),
             Kind::Paused { .. } => Self::Other(kinds::DELIVERY_PAUSED),
             Kind::ServerChange { .. } => Self::Other(kinds::SERVER_CHANGE),
+            Kind::DnsFault { .. } => Self::Other(kinds::DNS_FAULT),
             Kind::Moved { .. } => Self::Other(kinds::PRIMARY_MOVED),
             Kind::QuotaTiny => Self::Other(kinds::QUOTA_TINY),
             Kind::QuotaSmall { .. } => Self::Other(kinds::QUOTA_SMALL),
@@ -230,7 +231,8 @@ impl Events {
             .since
             .filter(|_| matches!(topic, Topic::Down | Topic::Other(_)));
         let at = since.unwrap_or(self.at);
-        let event = self.add(kind, false, text);
+        let colour = problem.kind.colour();
+        let event = self.add(kinds::Kind { colour, ..kind }, false, text);
         event.at_ms = at.0;
         if let Kind::Unprotected {
             was_protected: false,

@@ -621,3 +621,25 @@ fn damaged_mail_that_delays_a_cancellation_raises_an_alert_until_the_domain_is_r
         ["cancellation_delayed_no_more", "domain_retired"]
     );
 }
+
+#[test]
+fn an_event_has_the_colour_of_its_fault_or_of_the_domains_problem() {
+    let mut bad = state().with(&STALLED).with_node("n1", &[&SILENT]);
+    bad = bad.with_node("n2", &[&BEHIND]);
+    example(&mut bad).problems = vec![problem(1, Kind::QuotaTiny), problem(1, Kind::OnHold)];
+    bad.missed.insert("example.org".to_owned(), 1);
+    let events = differences(&state(), &bad);
+    let colours = BTreeMap::from_iter(events.iter().map(|it| (&*it.kind, &*it.colour)));
+    let missed = Kind::WORDS.into_iter().find(|(word, _)| *word == "missed");
+    let expected = [
+        ("stalled", "red"),
+        ("node_unreachable", "red"),
+        ("node_behind", "yellow"),
+        ("quota_tiny", "red"),
+        ("mail_on_hold", "yellow"),
+        ("mail_missed", missed.unwrap().1.word()),
+    ];
+    assert_eq!(colours, expected.into());
+    let ends = differences(&bad, &state());
+    assert!(ends.iter().all(|it| it.colour == "green"), "{ends:?}");
+}

@@ -49,11 +49,12 @@ impl PartialEq for ClusterFault {
     }
 }
 
+/// A node that reaches no quorum cannot know whether the others have one, so it speaks only for itself.
 pub static NO_QUORUM: ClusterFault = ClusterFault {
     applies: |status| !status.quorum,
     gravity: Gravity::Down,
-    meaning: "The cluster has no quorum, and accepts no mail.",
-    text: |_| "no quorum: no mail is accepted, nothing acknowledged is lost".into(),
+    meaning: "The node that you asked has no quorum, and accepts no mail. Other nodes may have one.",
+    text: |_| "this node has no quorum: it accepts no mail, nothing acknowledged is lost".into(),
     alert: "HoldfastNoQuorum",
     events: Some(EventKinds {
         begins: "quorum_lost",
@@ -87,7 +88,7 @@ pub static NO_ROOM: ClusterFault = ClusterFault {
 };
 
 pub static NO_NODE_ACCEPTS: ClusterFault = ClusterFault {
-    applies: |status| !status.nodes.iter().any(node::takes_mail),
+    applies: |status| status.quorum && !status.nodes.iter().any(node::takes_mail),
     gravity: Gravity::Down,
     meaning: "Each node is drained or has a fault.",
     text: |_| "each node is drained or has a fault: no mail is accepted".into(),

@@ -1,13 +1,12 @@
 //! The faults of the nodes and of the cluster: when each applies, how grave it is, and its words.
 //!
 //! `status`, `events`, `doctor`, the console and the alarms all get their faults from these two tables. A new fault is
-//! a new row. But the console's page "Problems" does not take its colours from `Gravity`: a fault is red there only if
-//! its kind of event is in `CRITICAL`, in `portal/src/console/findings.rs`. The facts in a status come from
-//! `cluster/src/membership/health.rs`.
+//! a new row. The facts in a status come from `cluster/src/membership/health.rs`.
 
 pub mod cluster;
 pub mod node;
 
+use holdfast_operations::domains::state::Colour;
 use holdfast_report_proto::StatusReply;
 
 use crate::status::bounces;
@@ -22,6 +21,15 @@ pub enum Gravity {
     Degraded,
     /// The node, or the cluster, accepts no mail.
     Down,
+}
+
+impl Gravity {
+    pub fn colour(self) -> Colour {
+        match self {
+            Self::Warning | Self::Planned | Self::Degraded => Colour::Yellow,
+            Self::Down => Colour::Red,
+        }
+    }
 }
 
 /// How a fault shows in `holdfast events`. Programs read the kinds, so a released one never changes.

@@ -25,7 +25,7 @@ pub struct NodeFault {
 }
 
 /// A cause comes before its consequences, and warnings come last.
-pub static ALL: [&NodeFault; 19] = [
+pub static ALL: [&NodeFault; 20] = [
     &DIVERGED,
     &SILENT,
     &DISK_FULL,
@@ -33,6 +33,7 @@ pub static ALL: [&NodeFault; 19] = [
     &CHECKING,
     &DRAINED,
     &CUT_OFF,
+    &WITHOUT_QUORUM,
     &CLOSED,
     &PORT_UNREACHABLE,
     &BAD_LINK,
@@ -187,6 +188,19 @@ pub static CUT_OFF: NodeFault = NodeFault {
         ends: "node_cut_off_no_more",
         says_at_end: "is no longer cut off",
     }),
+};
+
+/// `cluster::NO_QUORUM` has the alert and the events.
+pub static WITHOUT_QUORUM: NodeFault = NodeFault {
+    applies: |node| node.no_quorum,
+    gravity: Gravity::Down,
+    state: "no quorum",
+    badge: "No quorum",
+    says: "has no quorum",
+    detail: |_| None,
+    in_summary: None,
+    alert: None,
+    events: None,
 };
 
 pub static CLOSED: NodeFault = NodeFault {

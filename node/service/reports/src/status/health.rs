@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use holdfast_context::service::Service;
 use holdfast_ledger::members::UNKNOWN_REGION;
-use holdfast_mail::readable::count;
+use holdfast_mail::readable::{bytes, count};
 use holdfast_report_proto as report;
 
 use crate::faults::node;
@@ -39,6 +40,18 @@ impl Health {
             count(missed, "message")
         );
         self.add_concern((missed > 0).then_some(says));
+    }
+
+    /// Says that large domains get no new mail. If no domain gets any, the health says that already.
+    pub(super) fn add_disk_share(&mut self, service: &Service) {
+        let share = service.disk_share.filter(|_| service.obstacle.is_none());
+        self.add_concern(share.map(|share| {
+            format!(
+                "the disks are nearly full, so new mail is deferred for each domain that stores more than {} \
+                 (holdfast domain list --state not_accepting).",
+                bytes(share)
+            )
+        }));
     }
 
     pub(super) fn add_concern(&mut self, what: Option<String>) {
@@ -177,18 +190,7 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
     let down = named(&|node| !node.reachable);
     let links = broken_links(nodes);
     if !quorum {
-        let cause = if !links.is_empty() {
-            let silent = down.iter().map(|name| format!("{name} does not answer"));
-            Vec::from_iter(links.into_iter().chain(silent)).join("; ")
-        } else if down.is_empty() {
-            "All nodes answer: this one has just started, or a leader is being elected. Try again in a few \
-             seconds".to_owned()
-        } else {
-            format!("Not answering: {}", down.join(", "))
-        };
-        return Health::impaired(format!(
-            "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. {cause}."
-        ));
+        return without_quorum(nodes, &down, links);
     }
     let placement = match without_region(nodes) {
         _ if tolerance.placement_safe || nodes.len() < 3 => String::new(),
@@ -230,7 +232,8 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
     } else {
         "The cluster"
     };
-    let details = format!("{cluster} {spare}.{placement}{drained}{joining}");
+    let entrance = last_entrance(nodes, tolerance);
+    let details = format!("{cluster} {spare}.{entrance}{placement}{drained}{joining}");
     let verdict = match (faults.is_empty(), tolerance.nodes) {
         (false, _) => {
             return Health::impaired(format!("Degraded: {}. {details}", faults.join("; ")));
@@ -239,6 +242,39 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
         (true, _) => Verdict::Healthy,
     };
     Health { verdict, details }
+}
+
+/// Speaks only for the node that answers. `down` are the names of the nodes that it does not reach.
+fn without_quorum(nodes: &[report::NodeStatus], down: &[&str], links: Vec<String>) -> Health {
+    let cause = if !links.is_empty() {
+        let silent = down.iter().map(|name| format!("{name} does not answer"));
+        Vec::from_iter(links.into_iter().chain(silent)).join("; ")
+    } else if down.is_empty() {
+        "All nodes answer: this one has just started, or a leader is being elected. Try again in a few seconds"
+            .to_owned()
+    } else {
+        format!("Not answering: {}", down.join(", "))
+    };
+    let voters = || nodes.iter().filter(|node| node.role != "learner");
+    let others = if voters().filter(|node| !node.reachable).count() > voters().count() / 2 {
+        " If those nodes run and reach each other, they still accept mail: ask one of them."
+    } else {
+        ""
+    };
+    Health::impaired(format!(
+        "No quorum: this node accepts no mail (senders try another node, or try again later), nothing acknowledged is \
+         lost. {cause}.{others}"
+    ))
+}
+
+/// A sentence about the only node that senders can use. The quorum may still have a spare.
+fn last_entrance(nodes: &[report::NodeStatus], tolerance: Tolerance) -> String {
+    match Vec::from_iter(nodes.iter().filter(|it| node::takes_mail(it)))[..] {
+        [only] if tolerance.nodes > 0 => {
+            format!(" But only {} accepts mail from senders.", only.name)
+        }
+        _ => String::new(),
+    }
 }
 
 fn broken_links(nodes: &[report::NodeStatus]) -> Vec<String> {
@@ -433,5 +469,48 @@ mod tests {
         let degraded = [node("eu", true), node("us", false), node("ap", true)];
         assert_eq!(Tolerance::judge(&degraded, None), tolerates(0, 0, true));
         assert_eq!(Tolerance::judge(&[], None), tolerates(0, 0, true));
+    }
+
+    #[test]
+    fn a_node_without_a_quorum_speaks_only_for_itself() {
+        let mut nodes = [node("eu", true), node("us", false), node("ap", false)];
+        nodes[0].no_quorum = true;
+        assert_eq!(
+            health(false, &nodes, Tolerance::judge(&nodes, None)).to_string(),
+            "No quorum: this node accepts no mail (senders try another node, or try again later), nothing \
+             acknowledged is lost. Not answering: us, ap. If those nodes run and reach each other, they still accept \
+             mail: ask one of them."
+        );
+        assert!(!node::takes_mail(&nodes[0]));
+        let two = health(false, &nodes[..2], Tolerance::judge(&nodes[..2], None));
+        assert!(two.details.ends_with("Not answering: us."), "{two}");
+    }
+
+    #[test]
+    fn the_last_node_that_senders_reach_is_named() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
+        nodes[1].port_25_unreachable = true;
+        assert!(text(&nodes).ends_with("can lose 1 node, or 1 region."));
+        nodes[2].port_25_unreachable = true;
+        assert!(text(&nodes).ends_with(" But only eu accepts mail from senders."));
+    }
+
+    #[test]
+    fn a_cluster_that_defers_the_mail_of_large_domains_needs_attention() {
+        let nodes = [node("eu", true)];
+        let text = |disk_share| {
+            let mut health = health(true, &nodes, Tolerance::judge(&nodes, None));
+            health.add_disk_share(&Service {
+                disk_share,
+                ..Service::default()
+            });
+            health.to_string()
+        };
+        assert!(text(None).starts_with("Works."));
+        let tight = text(Some(5_000_000));
+        assert!(
+            tight.starts_with("Needs attention: the disks are nearly full"),
+            "{tight}"
+        );
     }
 }

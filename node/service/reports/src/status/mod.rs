@@ -65,8 +65,10 @@ pub fn with_health<'a>(
         let total = query::total(&view)?;
         cluster.note_reports(&reports);
         let service = cluster.service();
-        let oldest = cluster
-            .read_long(move |view| OldestMail::read(view, &service, DOMAINS_SHOWN, ledger_now));
+        let oldest = cluster.read_long({
+            let service = service.clone();
+            move |view| OldestMail::read(view, &service, DOMAINS_SHOWN, ledger_now)
+        });
         let oldest = oldest.await?;
         let domains = oldest.domains.into_iter();
         let domains = domains.map(|queue| of_domain(&view, &reports, queue, ledger_now));
@@ -79,6 +81,7 @@ pub fn with_health<'a>(
         } else {
             health(quorum, &nodes, tolerance)
         };
+        health.add_disk_share(&service);
         health.add_missed(finished.missed);
         health.add_concern(copies.attention());
         let mut incidents = incidents::collect(&reports);

@@ -50,6 +50,7 @@ pub(crate) fn statuses(
                 .map(|m| m.cluster_address.clone())
                 .unwrap_or_default(),
             drained: cluster.drained_since(raft.id).is_some(),
+            no_quorum: !quorum && raft.id == cluster.me().id,
             current: fitness.is_current(),
             spare: fitness.is_spare(),
             bad_link: matches!(fitness.fault(), Some(Unfit::BadLink(_))),
@@ -133,7 +134,8 @@ impl Consensus {
                 || quorum && !broken_links(reports).is_empty() && commits(report) == Some(false)
         };
         Self {
-            leader,
+            // Raft remembers the last leader until there is another one.
+            leader: leader.filter(|_| quorum),
             quorum,
             stalled: cluster.is_stalled() || of_leader.is_some_and(is_stalled),
         }

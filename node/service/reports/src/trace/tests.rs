@@ -194,3 +194,21 @@ fn an_answer_names_the_nodes_that_no_longer_keep_the_period() {
         "the history before 2026-12-16 08:00 UTC is not kept on n1, n2"
     );
 }
+
+#[test]
+fn mail_is_kept_or_refused_for_a_recipient_and_delivered_to_one() {
+    let said = ["kept", "rejected", "delivered"].map(|kind| {
+        let event = holdfast_report_proto::Traced {
+            kind: kind.to_owned(),
+            to: vec!["joe@a.test".to_owned()],
+            ..Default::default()
+        };
+        words(&event, "")
+    });
+    let expected = [
+        "kept for joe@a.test",
+        "refused for joe@a.test",
+        "delivered to joe@a.test",
+    ];
+    assert_eq!(said, expected);
+}

@@ -75,18 +75,26 @@ pub fn words(event: &Traced, size: &str) -> String {
         Some("") => " from <>".to_owned(),
         Some(path) => format!(" from {path}"),
     };
-    let to = match event.to.as_slice() {
+    let recipients = |preposition: &str| match event.to.as_slice() {
         [] => String::new(),
-        [only] => format!(" to {only}"),
-        [first, rest @ ..] => format!(" to {first} and {} more", rest.len()),
+        [only] => format!(" {preposition} {only}"),
+        [first, rest @ ..] => format!(" {preposition} {first} and {} more", rest.len()),
     };
+    let (to, for_whom) = (recipients("to"), recipients("for"));
     let labelled = |label: &str, value: &str| match value {
         "" => String::new(),
         _ => format!("{label} {value}"),
     };
     let client = labelled(", client", &event.client);
     let server = match event.primary.as_str() {
-        "" => labelled(" for", &event.domain),
+        "" => labelled(
+            if event.to.is_empty() {
+                " for"
+            } else {
+                " at the server of"
+            },
+            &event.domain,
+        ),
         primary => format!(" at {primary}"),
     };
     let text = labelled(":", &event.text);
@@ -114,16 +122,16 @@ pub fn words(event: &Traced, size: &str) -> String {
             event.domain, event.primary
         ),
         "delivered" => format!("delivered{to}{server}{text}"),
-        "deferred" => format!("deferred{to}{server}{text}"),
-        "in_doubt" => format!("unconfirmed{to}{server}, may have arrived{text}"),
-        "rejected" => format!("refused{to}{server}{text}"),
-        "kept" => format!("kept{to}{text}"),
+        "deferred" => format!("deferred{for_whom}{server}{text}"),
+        "in_doubt" => format!("unconfirmed{for_whom}{server}, may have arrived{text}"),
+        "rejected" => format!("refused{for_whom}{server}{text}"),
+        "kept" => format!("kept{for_whom}{text}"),
         "given_up" => format!("not delivered{to}{text}"),
-        "requeued" => format!("queued again{to}{text}"),
-        "expired" => format!("expired{to}{text}"),
-        "delayed" => format!("delayed{to}{text}"),
+        "requeued" => format!("queued again{for_whom}{text}"),
+        "expired" => format!("expired{for_whom}{text}"),
+        "delayed" => format!("delayed{for_whom}{text}"),
         "notified" => format!("DSN about {}{to}{text}", event.other),
-        "dropped" => format!("dropped{to}{text}"),
+        "dropped" => format!("dropped{for_whom}{text}"),
         "completed" => "completed".into(),
         "read" => format!("read by {}{client}{text}", event.by),
         "link_made" => format!(
