@@ -103,7 +103,7 @@ impl Operator {
     }
 
     /// The cookie of a new session.
-    pub(super) fn session(&self, console: &Web) -> String {
+    pub(crate) fn session(&self, console: &Web) -> String {
         let code = self.code();
         let fields = [
             ("name", self.name),
@@ -220,6 +220,8 @@ fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
 
         try_every_button(&sandbox, &stranger, &viewer, &operator);
 
+        names_the_domains_of_one_node(&sandbox, &operator);
+
         let reply = viewer.send_form("/sign-out", &[("key", &key)]);
         assert_eq!(reply.code, 303);
         assert_is_out(&viewer, "a session that has ended");
@@ -227,13 +229,41 @@ fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
         // An open session shows the worst failure too.
         sandbox.kill("n2");
         sandbox.kill("n3");
-        wait_for("the loss of the quorum", || {
+        let page = wait_for("the loss of the quorum", || {
             let page = operator.get("/").body;
-            (page.contains("This node has no quorum")
+            (page.contains("<h2>This node has no quorum")
                 && page.contains("/runbooks/HoldfastNoQuorum"))
-            .then_some(())
+            .then_some(page)
         });
+        // n1 cannot tell this from a network partition, so it speaks only for itself.
+        for claim in ["o mail is accepted", ">Up<", "<strong>Leader"] {
+            assert!(!page.contains(claim), "{claim}: {page}");
+        }
+        let status = sandbox.status_of("n1").expect("a status");
+        assert!(status["leader"].is_null(), "{status}");
+
+        let reply = operator.send_form("/sign-out", &[("key", &form_key(&operator))]);
+        assert_eq!(reply.cookie(), Some("__Host-holdfast-console="));
+        let next = stranger.follow(&reply);
+        assert!(next.body.contains("in this browser only"), "{next:?}");
     });
+}
+
+/// The domain's MX records list only n1.
+fn names_the_domains_of_one_node(sandbox: &Sandbox, operator: &Web) {
+    drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
+    let warns = |path: &str| {
+        let warning = "no node accepts mail for 1 domain: example.test";
+        wait_for(path, || {
+            operator.get(path).body.contains(warning).then_some(())
+        });
+    };
+    warns("/actions/drain?name=n1");
+    let key = form_key(operator);
+    let drain = [("key", key.as_str()), ("name", "n1")];
+    assert_eq!(operator.send_form("/actions/drain", &drain).code, 303);
+    warns("/nodes/n1");
+    assert_eq!(operator.send_form("/actions/undrain", &drain).code, 303);
 }
 
 #[test]
@@ -294,6 +324,11 @@ fn an_operator_finds_a_domain_traces_a_message_runs_a_drill_and_sees_a_node_fail
         look(&page, "runbooks", "Apply lag");
         page.go(&format!("{at}/drills/start?kind=node-loss&duration=1m"));
         look(&page, "refusal", "a drill would risk the quorum");
+
+        page.imitate(PHONE, false);
+        let rows = "return Object.values(Object.groupBy(document.querySelectorAll('.side nav a'), \
+                    (link) => link.offsetTop)).map((row) => row.length)";
+        assert_eq!(page.run(rows), json!([4, 4]), "the menu's rows");
 
         // Without scripts, a page works. With them, it says when it is out of date.
         let plain = browser.open(PHONE, false);
@@ -392,6 +427,11 @@ fn runs_a_drill(sandbox: &Sandbox, page: &Page<'_>, at: &str) {
     page.expect("No drill has run yet");
     page.click("option[value=node-loss]");
     page.click("option[value='node:n3']");
+    page.fill("input[name=duration]", "9h");
+    page.press("Plan a drill");
+    page.expect("A drill lasts from a second to 30 minutes");
+    assert!(!page.text().contains("--duration"));
+    // The form is back with what was chosen.
     page.fill("input[name=duration]", "10m");
     page.press("Plan a drill");
     look(
@@ -406,7 +446,17 @@ fn runs_a_drill(sandbox: &Sandbox, page: &Page<'_>, at: &str) {
     page.expect("The queue is empty");
     page.expect("0 queued now");
     page.go(&drill);
+    // The page of another drill does not stop this one.
+    let other = "01MBEAXCBR2Q4TX19716ZG1HE9";
+    page.expect("Stop the drill");
+    page.run(&format!(
+        "const form = document.querySelector('#live form'); form.elements.id.value = '{other}'; form.submit()"
+    ));
+    page.expect("This drill has ended already");
+    page.expect("Under way");
     page.press("Stop the drill");
+    page.expect("The drill was stopped");
+    assert!(!page.text().contains("Stop the drill"));
     let has_ended = |result: &str| wait_for(result, || page.text().contains(result).then_some(()));
     has_ended("Stopped");
     sandbox.wait_until_healthy();

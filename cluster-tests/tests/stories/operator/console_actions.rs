@@ -71,13 +71,22 @@ pub(super) fn try_every_button(sandbox: &Sandbox, stranger: &Web, viewer: &Web, 
     let html_for = |web: &Web| pages.map(|path| web.get(path).body).concat();
     for (verb, name) in ACTIONS {
         let path = format!("/actions/{verb}");
-        let press = |web: &Web, key: &str| {
-            web.send_form(
-                &path,
-                &[("key", key), ("name", name), ("id", id), ("for", "1h")],
-            )
-        };
         wait_for(&path, || html_for(olga).contains(&path).then_some(()));
+        let since = if verb == "end-pause" {
+            old_pages_change_no_pause(olga, &key)
+        } else {
+            String::new()
+        };
+        let press = |web: &Web, key: &str| {
+            let fields = [
+                ("key", key),
+                ("name", name),
+                ("id", id),
+                ("for", "1h"),
+                ("since", &since),
+            ];
+            web.send_form(&path, &fields)
+        };
         for web in [viewer, &without_grant] {
             assert!(!html_for(web).contains("/actions/"), "before {verb}");
         }
@@ -99,7 +108,8 @@ pub(super) fn try_every_button(sandbox: &Sandbox, stranger: &Web, viewer: &Web, 
         if verb == "check" {
             assert_eq!(reply.code, 200, "{reply:?}");
         } else {
-            assert!(reply.head.contains(&format!("done={verb}")), "{reply:?}");
+            assert_eq!(reply.code, 303, "{reply:?}");
+            assert!(reply.confirmation().is_some(), "{reply:?}");
             assert!(
                 acts_of(sandbox, "olga").len() > before,
                 "{verb} is not in the audit"
@@ -107,6 +117,23 @@ pub(super) fn try_every_button(sandbox: &Sandbox, stranger: &Web, viewer: &Web, 
         }
     }
     assert_eq!(sign_in(sandbox, PASSWORD), 303, "the account is unlocked");
+    let acts = acts_of(sandbox, "olga").concat();
+    assert!(acts.contains("undrained node n3"), "{acts}");
+}
+
+/// Delivery must be paused. Returns the value that names this pause in a form.
+fn old_pages_change_no_pause(olga: &Web, key: &str) -> String {
+    let old = [
+        ("key", key),
+        ("name", DOMAIN),
+        ("for", "1h"),
+        ("since", "1"),
+    ];
+    for path in ["/actions/pause", "/actions/end-pause"] {
+        assert_eq!(olga.send_form(path, &old).code, 409, "{path}");
+    }
+    let question = olga.get(&format!("/actions/end-pause?name={DOMAIN}"));
+    question.field("since").expect("a pause")
 }
 
 #[test]
@@ -190,6 +217,7 @@ fn pauses_and_checks_the_domain(sandbox: &Sandbox, page: &Page<'_>, message: &st
     look(page, "end-pause", "Delivery was paused by olga");
     page.press("End the pause now");
     page.expect("The pause was ended");
+    assert_eq!(page.url(), message);
 }
 
 /// While n2 and n3 are separated, the cluster needs n1.
@@ -219,6 +247,7 @@ fn drains_beside_a_broken_link(run: &mut Run, page: &Page<'_>, at: &str) {
     page.press("Drain");
     look(page, "drain", "Drain n2?");
     page.press("Drain the node");
+    page.expect("n2 was drained");
     look(page, "drained", "n2 is drained");
     let wait_until_ready_is = |is_ready: bool| {
         wait_for("the readiness of n2", || {
@@ -226,7 +255,9 @@ fn drains_beside_a_broken_link(run: &mut Run, page: &Page<'_>, at: &str) {
         });
     };
     wait_until_ready_is(false);
-    page.press("Undrain");
+    // A colleague undrains the node while the page is open.
+    run.sandbox.must("n1", &["node", "undrain", "n2"]);
     page.expect("n2 is up");
+    assert!(!page.text().contains("n2 was drained"));
     wait_until_ready_is(true);
 }

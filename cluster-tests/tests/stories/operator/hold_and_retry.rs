@@ -23,8 +23,8 @@ fn refused_mail_is_retried_in_the_console_and_a_hold_says_when_it_comes_too_late
         };
         let press = |verb: &str, id: &str, done: &str| {
             let fields = [("key", key.as_str()), ("name", DOMAIN), ("id", id)];
-            let reply = olga.send_form(&format!("/actions/{verb}"), &fields);
-            assert!(reply.head.contains(&format!("done={done}")), "{reply:?}");
+            let reply = olga.submit(&format!("/actions/{verb}"), &fields);
+            assert!(reply.outcome().contains(done), "{reply:?}");
         };
         let expect = |path: &str, text: &str| {
             wait_for(text, || olga.get(path).body.contains(text).then_some(()));
@@ -37,18 +37,18 @@ fn refused_mail_is_retried_in_the_console_and_a_hold_says_when_it_comes_too_late
         expect(&page_of(&first), "\"/actions/retry\"");
         expect(&page_of(&second), "\"/actions/retry\"");
         primary.has_only(&[JOE]);
-        press("deliver", "", "nothing");
-        press("retry", &first, "retry");
+        press("deliver", "", "No mail of the domain was waiting");
+        press("retry", &first, "The message was queued again");
         assert_eq!(subjects(&primary.wait_for(1)), ["first"]);
         expect(&format!("/domains/{DOMAIN}"), "Retry refused mail");
-        press("retry-all", "", "retry-all");
+        press("retry-all", "", "The refused mail of the domain was queued");
         assert_eq!(subjects(&primary.wait_for(2)), ["first", "second"]);
 
         primary.stall_after(0);
         let third = queue("third");
         primary.wait_until_stalled();
         expect(&page_of(&third), "being transferred");
-        press("hold", &third, "hold-late");
+        press("hold", &third, "its transfer had already begun");
         expect(&page_of(&third), "so it may still arrive");
         let deleted = sandbox.must("n3", &["mail", "delete", &third]);
         assert_eq!(deleted["in_transfer"][0], third.as_str(), "{deleted}");

@@ -47,6 +47,15 @@ fn a_described_message_is_found_at_any_node_and_only_admins_see_its_subject() {
             assert_eq!(by_subject.contains("/trace?id="), sees_subjects, "{role}");
             let has_note = by_subject.contains("Subjects are not searched");
             assert_eq!(has_note, !sees_subjects, "{role}");
+            assert_eq!(one.contains("<span>Admin</span>"), role == "admin");
+
+            let trace = |query: &str| web.follow(&web.get(&format!("/trace?{query}"))).body;
+            let by_header = trace("words=%3Coffer-7%40sender.test%3E");
+            assert!(by_header.contains("Where the message is"), "{by_header}");
+            let by_id = trace("id=offer-7%40sender.test&words=bob");
+            assert!(by_id.contains("the words were not used"), "{by_id}");
+            let by_words = trace("id=unknown%40sender.test&words=bob");
+            assert_eq!(by_words.matches("/trace?id=").count(), 2, "{by_words}");
         }
 
         // Without the history of the node that accepted the message, the headers of queued mail are read.

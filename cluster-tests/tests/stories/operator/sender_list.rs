@@ -33,7 +33,12 @@ fn a_sender_that_is_blocked_in_the_console_is_rejected_by_every_node() {
         let session = Operator::add(&sandbox, "vera", "viewer").session(&stranger);
         let viewer = stranger.clone().with_cookie(&session);
         let key = form_key(&viewer);
-        let form = [("key", key.as_str()), ("do", "block"), ("entry", BOB)];
+        let form = [
+            ("key", key.as_str()),
+            ("do", "add"),
+            ("rule", "block"),
+            ("entry", BOB),
+        ];
         assert_eq!(stranger.get("/senders").code, 303);
         assert_eq!(stranger.send_form("/senders", &form).code, 303);
         assert_eq!(viewer.send_form("/senders", &form).code, 403);
@@ -46,6 +51,8 @@ fn a_sender_that_is_blocked_in_the_console_is_rejected_by_every_node() {
         page.fill("input[name=entry]", &format!("Bob <{BOB}>"));
         page.press("Add the entry");
         look(&page, "senders", "Blocked for all domains until");
+        page.go(&page.url());
+        assert!(!page.text().contains("Blocked for all domains until"));
         wait_for_replies(&sandbox, 550);
         let entry = format!("mail from {BOB} is blocked for all domains");
         let trace = || output(&sandbox, &["mail", "trace", "--to", JOE]);
@@ -57,9 +64,12 @@ fn a_sender_that_is_blocked_in_the_console_is_rejected_by_every_node() {
         page.expect("No sender is blocked or allowed");
         wait_for_replies(&sandbox, 250);
 
+        page.click("option[value=allow]");
         page.fill("input[name=entry]", "bad,example");
         page.press("Add the entry");
         page.expect("is not an address, a domain or a network");
         assert!(page.text().contains("Blocked and allowed senders"));
+        let typed = "return ['rule', 'entry'].map((name) => document.getElementsByName(name)[0].value).join(' ')";
+        assert_eq!(page.run(typed), "allow bad,example");
     });
 }

@@ -5,8 +5,6 @@
   const ANSWER_MS_MAX = 20000;
   // The pause is at least so many times as long as the node needs for the page.
   const SHARE = 4;
-  // A reload does not confirm an earlier action again.
-  history.replaceState(null, "", location.href.replace(/[?&]done=[a-z-]+$/, ""));
   if (!document.getElementById("live")) return;
   const toggle = document.getElementById("pause");
   const warning = document.getElementById("stale");
@@ -23,6 +21,9 @@
     [...old.childNodes].forEach((part, at) => patch(part, parts[at]));
   };
 
+  // The headline that says what state the node, the domain or the drill is in.
+  const state = (page) => page.querySelector("#live .banner h2")?.textContent;
+
   // Returns why the page is out of date, or nothing.
   const refresh = async () => {
     const answer = await fetch(location.href, { signal: AbortSignal.timeout(ANSWER_MS_MAX) });
@@ -30,6 +31,7 @@
     if (!answer.ok) return "This page is out of date: the node cannot render it now. Reload it to see why.";
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     showLocalTimes(page);
+    if (state(page) !== state(document)) dropConfirmation();
     for (const old of document.querySelectorAll("[data-live]")) {
       const fresh = page.getElementById(old.id);
       if (fresh) patch(old, fresh);

@@ -9,11 +9,13 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect};
 use holdfast_config::notation;
+use holdfast_context::Cluster;
 use holdfast_ledger::drill::{DrillKind, DrillPlan, DrillVerdict};
 use holdfast_ledger::members::drill::{KINDS, kind};
 use holdfast_mail::Timestamp;
 use holdfast_operations::drill::control;
 use holdfast_operations::drill::plan::{DrillRequest, cuts_off, takes_node};
+use holdfast_operations::{Fix, Kind};
 use holdfast_proto::ledger::DrillReport;
 use holdfast_reports::drill::{self, RATE, figures, plan, seconds, state_word};
 use holdfast_reports::{Drill, DrillSchedule};
@@ -22,7 +24,7 @@ use super::Console;
 use super::page::{Answer, Frame, Refusal, capital, label, lasting, plain_words, render};
 use super::session::{Posted, SignedIn};
 use crate::web::chart::{Chart, Flow};
-use crate::web::{Problem, filters};
+use crate::web::{Done, Problem, filters};
 
 /// Pairs of bars in the chart of a report, at most.
 const BARS_MAX: usize = 80;
@@ -41,10 +43,14 @@ pub(super) struct DrillForm {
 #[template(path = "console/drills/list.html")]
 struct List {
     frame: Frame,
+    asked: DrillForm,
+    /// Why the drill in the form is not possible.
+    problem: Option<String>,
     /// The value and the label of each kind of drill.
     kinds: Vec<(&'static str, String)>,
-    nodes: Vec<String>,
-    regions: BTreeSet<String>,
+    /// The value and the name of each node, and of each region.
+    nodes: Vec<(String, String)>,
+    regions: BTreeSet<(String, String)>,
     /// The newest first.
     drills: Vec<Summary>,
     schedules: Vec<Schedule>,
@@ -59,7 +65,7 @@ struct Summary {
     /// The longest time in which the cluster accepted no test message.
     gap: Option<String>,
     lost: Option<u64>,
-    is_running: bool,
+    may_be_stopped: bool,
 }
 
 struct Schedule {
@@ -95,16 +101,46 @@ struct Report {
 }
 
 pub(super) async fn list(State(console): State<Arc<Console>>, who: SignedIn) -> Answer {
-    let known = drill::list(&console.cluster)?;
-    let members = console.cluster.members();
+    let asked = DrillForm {
+        duration: "1m".to_owned(),
+        ..DrillForm::default()
+    };
+    list_with_form(&console, &who, asked, None)
+}
+
+fn list_with_form(
+    console: &Console,
+    who: &SignedIn,
+    asked: DrillForm,
+    problem: Option<String>,
+) -> Answer {
+    let cluster = &console.cluster;
+    let (known, members) = (drill::list(cluster)?, cluster.members());
+    let target = |prefix: &str, name: &String| (format!("{prefix}:{name}"), name.clone());
     render(&List {
-        frame: Frame::new(&who, "/drills"),
+        frame: Frame::new(who, "/drills"),
+        asked,
+        problem,
         kinds: KINDS.map(|(_, word)| (word, label(word))).into(),
-        nodes: members.iter().map(|it| it.name.clone()).collect(),
-        regions: members.iter().map(|it| it.region.clone()).collect(),
-        drills: known.drills.iter().rev().map(summary).collect(),
+        nodes: members.iter().map(|it| target("node", &it.name)).collect(),
+        regions: members
+            .iter()
+            .map(|it| target("region", &it.region))
+            .collect(),
+        drills: known
+            .drills
+            .iter()
+            .rev()
+            .map(|it| summary(cluster, it))
+            .collect(),
         schedules: known.schedules.into_iter().map(schedule).collect(),
     })
+}
+
+impl List {
+    fn is_chosen(&self, value: &str) -> bool {
+        self.asked.kind == value || self.asked.target == value
+    }
 }
 
 pub(super) async fn report(
@@ -120,7 +156,7 @@ pub(super) async fn report(
     let figures = report.map(figures).unwrap_or_default().into_iter();
     render(&Report {
         frame: Frame::new(&who, "/drills"),
-        drill: summary(&drill),
+        drill: summary(&console.cluster, &drill),
         plan: plan(&drill, &lasting(drill.duration_ms)),
         why: report
             .map(|it| capital(&plain_words(&it.why)))
@@ -144,7 +180,14 @@ pub(super) async fn ask(
     who: SignedIn,
     Query(mut asked): Query<DrillForm>,
 ) -> Answer {
-    let planned = prepare(&console, &who, &asked).await?;
+    who.may_operate()?;
+    let planned = match prepare(&console, &asked).await {
+        Ok(planned) => planned,
+        Err(refusal) => {
+            let page = list_with_form(&console, &who, asked, Some(refusal.text()))?;
+            return Ok((refusal.status, page).into_response());
+        }
+    };
     let drill = drill::planned(&console.cluster, &planned);
     asked.target = match drill.nodes.first() {
         Some(node) if takes_node(planned.kind()) => format!("node:{node}"),
@@ -161,13 +204,14 @@ pub(super) async fn ask(
 }
 
 pub(super) async fn start(State(console): State<Arc<Console>>, posted: Posted) -> Answer {
+    posted.who.may_operate()?;
     let field = |name| posted.fields.get(name).to_owned();
     let asked = DrillForm {
         kind: field("kind"),
         target: field("target"),
         duration: field("duration"),
     };
-    let planned = prepare(&console, &posted.who, &asked).await?;
+    let planned = prepare(&console, &asked).await?;
     let id = control::begin(&console.cluster, &posted.who.person(), planned).await?;
     let drill = drill::find(&console.cluster, id)?;
     Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
@@ -175,16 +219,14 @@ pub(super) async fn start(State(console): State<Arc<Console>>, posted: Posted) -
 
 pub(super) async fn stop(State(console): State<Arc<Console>>, posted: Posted) -> Answer {
     posted.who.may_operate()?;
-    let drill = control::stop(&console.cluster, &posted.who.person()).await?;
-    Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
+    let id = posted.fields.get("id").parse();
+    let id = id.map_err(|_| Problem::damaged_form())?;
+    control::stop(&console.cluster, &posted.who.person(), id).await?;
+    let done = Done::at(format!("/drills/{id}")).saying("The drill was stopped.");
+    Ok(done.into_response())
 }
 
-async fn prepare(
-    console: &Console,
-    who: &SignedIn,
-    asked: &DrillForm,
-) -> Result<DrillPlan, Refusal> {
-    who.may_operate()?;
+async fn prepare(console: &Console, asked: &DrillForm) -> Result<DrillPlan, Refusal> {
     let wrong =
         |why: notation::NoSpan| Problem::Wrong(why.or("the duration is not a time such as 5m"));
     let target = |prefix: &str| asked.target.strip_prefix(prefix).unwrap_or_default();
@@ -195,7 +237,12 @@ async fn prepare(
         lasts: notation::span(&asked.duration).map_err(wrong)?,
         rate: RATE,
     };
-    Ok(control::prepare(&console.cluster, &request).await?)
+    let planned = control::prepare(&console.cluster, &request).await;
+    planned.map_err(|error| match error.kind {
+        // The advice for a wrong request names options of the command line.
+        Kind::Wrong => error.with(Fix::NotNeeded).into(),
+        _ => error.into(),
+    })
 }
 
 /// `Region loss: eu`
@@ -207,8 +254,10 @@ fn title(drill: &Drill) -> String {
     }
 }
 
-fn summary(drill: &Drill) -> Summary {
+fn summary(cluster: &Cluster, drill: &Drill) -> Summary {
     let report = drill.report.as_ref();
+    let is_over = |id| control::is_failure_over(cluster, id);
+    let is_ending = drill.under_way && drill.id.parse().is_ok_and(is_over);
     Summary {
         id: drill.id.clone(),
         title: title(drill),
@@ -219,10 +268,14 @@ fn summary(drill: &Drill) -> Summary {
             _ if drill.under_way => "yellow",
             _ => "grey",
         },
-        result: capital(state_word(drill)),
+        result: capital(if is_ending {
+            "ending"
+        } else {
+            state_word(drill)
+        }),
         gap: report.and_then(|it| it.accept_gap_ms).map(seconds),
         lost: report.map(|it| it.lost),
-        is_running: drill.under_way,
+        may_be_stopped: drill.under_way && !is_ending,
     }
 }
 

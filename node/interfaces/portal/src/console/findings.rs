@@ -2,6 +2,8 @@
 //!
 //! A search for problems reads all domains. So all pages share one result, and the node searches only when a page asks.
 
+use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +11,10 @@ use askama::Template;
 use axum::extract::State;
 use holdfast_cluster::now;
 use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_mail::address::to_unicode;
 use holdfast_mail::{Domain, Sentence, Timestamp};
 use holdfast_operations::Error;
+use holdfast_operations::domains::state::Colour;
 use holdfast_operations::whereabouts::why_down;
 use holdfast_reports::Event;
 use holdfast_reports::events::{Grouping, events};
@@ -40,33 +44,8 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 /// Findings of one kind that are listed.
 const LISTED_MAX: usize = 10;
 
-/// The kinds of events that are red: a node or a domain takes no mail, or mail is in danger. A cause comes before its
-/// consequences.
-const CRITICAL: [&str; 20] = [
-    "quorum_lost",
-    "stalled",
-    "node_diverged",
-    "self_test_failed",
-    "node_unreachable",
-    "link_broken",
-    "disk_full",
-    "node_cut_off",
-    "node_closed",
-    "port_25_unreachable",
-    "message_unreadable",
-    "message_damaged",
-    "unprotected",
-    "large_user_stopped",
-    "quota_full",
-    "quota_tiny",
-    "recipients_unknown",
-    "mail_expires",
-    "primary_demands",
-    "delivery_stalled",
-];
-
 /// Titles for the kinds of events whose names do not say enough.
-const TITLES: [(&str, &str); 16] = [
+const TITLES: [(&str, &str); 17] = [
     (
         "node_diverged",
         "A node has stopped, because its copy differs",
@@ -80,6 +59,7 @@ const TITLES: [(&str, &str); 16] = [
     ("drill_begun", "A drill is running"),
     ("drill_ended", "A drill did not pass"),
     ("unprotected", "Not protected"),
+    ("dns_fault", "DNS fault"),
     ("primary_down", "Primary is down"),
     ("primary_demands", "Primary refuses the nodes"),
     ("mail_held", "Mail is queued"),
@@ -108,6 +88,7 @@ pub(super) struct Findings {
 /// The findings of one kind.
 pub(super) struct Group {
     kind: String,
+    pub(super) colour: Colour,
     pub(super) title: String,
     /// The name of the alert and of its runbook. Empty: there is none.
     pub(super) alert: String,
@@ -187,8 +168,11 @@ async fn find(console: &Console) -> Result<Vec<Group>, Error> {
 fn reword(view: &dyn KvRead, groups: &mut [Group]) -> Result<(), KvError> {
     for group in groups {
         for finding in &mut group.listed {
-            let name = &finding.domain;
-            let text: Option<Sentence> = match (group.kind.as_str(), Domain::from_stored(name)) {
+            let (name, domain) = (
+                to_unicode(&finding.domain),
+                Domain::from_stored(&finding.domain),
+            );
+            let text: Option<Sentence> = match (group.kind.as_str(), domain) {
                 ("primary_down", Ok(domain)) => query::reach(view, &domain)?
                     .filter(|reach| reach.down.is_some())
                     .map(|reach| format!("The server of {name} {}.", why_down(reach.how)).into()),
@@ -217,12 +201,14 @@ fn add(groups: &mut Vec<Group>, event: Event) {
     if event.good {
         return;
     }
+    let colour = Colour::ALL.into_iter().find(|it| it.word() == event.colour);
     let is_same_kind = |group: &Group| group.kind == event.kind && group.alert == event.alert;
     let at = groups.iter().position(is_same_kind).unwrap_or_else(|| {
         let title = TITLES.iter().find(|(kind, _)| *kind == event.kind);
         groups.push(Group {
             title: title.map_or_else(|| label(&event.kind), |(_, title)| (*title).to_owned()),
             kind: event.kind.clone(),
+            colour: colour.unwrap_or(Colour::Grey),
             alert: event.alert.clone(),
             is_of_domains: !event.domain.is_empty(),
             count: 0,
@@ -234,7 +220,11 @@ fn add(groups: &mut Vec<Group>, event: Event) {
     group.count += 1;
     if group.listed.len() < LISTED_MAX {
         group.listed.push(Finding {
-            text: in_words(&event.text),
+            text: in_words(
+                &event
+                    .text
+                    .replace(&event.domain, &to_unicode(&event.domain)),
+            ),
             node: event.node,
             domain: event.domain,
         });
@@ -248,11 +238,11 @@ pub(super) fn in_words(line: &str) -> Prose {
 
 impl Finding {
     /// The URL and the name of the domain or node that the finding is about.
-    pub(super) fn page(&self) -> Option<(String, &str)> {
+    pub(super) fn page(&self) -> Option<(String, Cow<'_, str>)> {
         match (self.domain.as_str(), self.node.as_str()) {
             ("", "") => None,
-            ("", node) => Some((nodes::link(node), node)),
-            (domain, _) => Some((domain_page::link(domain), domain)),
+            ("", node) => Some((nodes::link(node), node.into())),
+            (domain, _) => Some((domain_page::link(domain), to_unicode(domain))),
         }
     }
 }
@@ -276,22 +266,13 @@ impl Findings {
 impl Group {
     /// A drill explains all that follows, and a primary that is down explains the other warnings of its domain.
     fn rank(&self) -> impl Ord + use<> {
-        let critical = CRITICAL.iter().position(|kind| *kind == self.kind);
         (
             self.kind != "drill_begun",
-            critical.unwrap_or(CRITICAL.len()),
+            Reverse(self.colour),
             self.is_of_domains,
             self.kind != "primary_down",
             self.alert.is_empty(),
         )
-    }
-
-    pub(super) fn colour(&self) -> &'static str {
-        match self.kind.as_str() {
-            kind if CRITICAL.contains(&kind) => "red",
-            "zone_unchecked" => "grey",
-            _ => "yellow",
-        }
     }
 
     pub(super) fn runbook(&self) -> String {
@@ -334,14 +315,20 @@ mod tests {
     #[test]
     fn the_gravest_comes_first_and_a_dead_primary_before_a_refused_recipient() {
         let mut groups = Vec::new();
-        for (kind, domain, alert) in [
-            ("mail_refused", "a.example", "HoldfastPrimaryRefuses"),
-            ("primary_down", "a.example", ""),
-            ("no_tolerance", "", "HoldfastNoFailureTolerance"),
-            ("unprotected", "b.example", ""),
+        for (kind, colour, domain, alert) in [
+            (
+                "mail_refused",
+                "yellow",
+                "a.example",
+                "HoldfastPrimaryRefuses",
+            ),
+            ("primary_down", "yellow", "a.example", ""),
+            ("no_tolerance", "yellow", "", "HoldfastNoFailureTolerance"),
+            ("mail_missed", "red", "b.example", ""),
         ] {
             let event = Event {
                 kind: kind.to_owned(),
+                colour: colour.to_owned(),
                 domain: domain.to_owned(),
                 alert: alert.to_owned(),
                 ..Event::default()
@@ -349,13 +336,34 @@ mod tests {
             add(&mut groups, event);
         }
         groups.sort_by_key(Group::rank);
-        let shown = groups.iter().map(|it| (it.kind.as_str(), it.colour()));
+        let shown = groups.iter().map(|it| (it.kind.as_str(), it.colour.word()));
         let expected = [
-            ("unprotected", "red"),
+            ("mail_missed", "red"),
             ("no_tolerance", "yellow"),
             ("primary_down", "yellow"),
             ("mail_refused", "yellow"),
         ];
         assert_eq!(Vec::from_iter(shown), expected);
+    }
+
+    #[test]
+    fn a_domain_is_named_as_people_write_it() {
+        let event = Event {
+            text: "xn--mller-kva.test accepts no more mail".to_owned(),
+            domain: "xn--mller-kva.test".to_owned(),
+            ..Event::default()
+        };
+        let mut groups = Vec::new();
+        add(&mut groups, event);
+        let finding = &groups[0].listed[0];
+        assert_eq!(
+            finding.text.to_string(),
+            "müller.test accepts no more mail."
+        );
+        let (link, name) = finding.page().unwrap();
+        assert_eq!(
+            (&*link, &*name),
+            ("/domains/xn--mller-kva.test", "müller.test")
+        );
     }
 }

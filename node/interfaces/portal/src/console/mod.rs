@@ -43,6 +43,7 @@ use holdfast_system::compute::Pool;
 use tokio_util::sync::CancellationToken;
 
 use crate::costs::{self, PUBLIC, PUBLIC_FORM, SINGLE_SIGN_ON};
+use crate::customer::account::sign_out;
 use crate::web::cost::{Cost, Meter, Revocations};
 use crate::web::{self, CONNECTIONS_MAX, Problem, Routes, Site, Spool, with_headers};
 use findings::Finder;
@@ -156,16 +157,17 @@ fn router(console: Arc<Console>, spool: Spool) -> Router {
         .route("/sso/begin", get(single_sign_on::begin), SINGLE_SIGN_ON)
         .route("/sso/return", get(single_sign_on::finish), SINGLE_SIGN_ON)
         .route(LINK_PATH, get(single_sign_on::show_link), PAGE)
-        .route(LINK_PATH, post(single_sign_on::change_link), FORM)
-        .route("/sign-out", post(session::sign_out), REVOCATION);
-    let files = Routes::new()
+        .route(LINK_PATH, post(single_sign_on::change_link), FORM);
+    let always_served = Routes::new()
+        .route(sign_out::PATH, post(session::sign_out), REVOCATION)
+        .route(sign_out::NEXT_PATH, get(session::form), PUBLIC)
         .route("/console.css", get(page::style), PUBLIC)
         .route("/console.js", get(page::script), PUBLIC);
     let known = console.clone();
     (pages.into_router())
         .fallback(page::not_found)
         .layer(from_fn_with_state(console.clone(), refuse_while_behind))
-        .merge(files.into_router())
+        .merge(always_served.into_router())
         .layer(Meter::layer(spool, move |_, parts| {
             session::party(&known, parts)
         }))

@@ -12,6 +12,7 @@ use holdfast_ledger::query::{self, Counts};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::state::Colour;
 use holdfast_operations::whereabouts::{what_reply_means, why_down};
 use holdfast_reports::faults;
 use holdfast_reports::status::{self, Health, Verdict};
@@ -177,7 +178,7 @@ fn banner(status: &StatusReply, health: &Health, findings: &Findings) -> Banner 
     let is_listed = findings
         .groups
         .iter()
-        .any(|it| !it.is_of_domains && it.colour() == "red");
+        .any(|it| !it.is_of_domains && it.colour == Colour::Red);
     Banner {
         colour,
         headline,

@@ -4,10 +4,11 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use askama::Template;
+use axum::Extension;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
-use holdfast_ledger::KvError;
+use holdfast_ledger::{KvError, Role};
 use holdfast_mail::own_sentences::without_error_numbers;
 use holdfast_mail::readable::span_in_words;
 use holdfast_mail::{Advised, Timestamp};
@@ -15,7 +16,7 @@ use holdfast_operations::{Error, Kind};
 use holdfast_reports::plain;
 
 use super::session::SignedIn;
-use crate::web::{self, FOR_EVER, Problem, time, with_retry};
+use crate::web::{self, FOR_EVER, Problem, Refused, time, with_retry};
 
 const STYLE: &str = concat!(
     include_str!("console.css"),
@@ -24,6 +25,7 @@ const STYLE: &str = concat!(
 );
 const SCRIPT: &str = concat!(
     include_str!("../web/time/time.js"),
+    include_str!("../web/outcome/outcome.js"),
     include_str!("console.js")
 );
 
@@ -71,7 +73,7 @@ pub(super) struct Frame {
     pub(super) may_operate: bool,
     pub(super) may_act: bool,
     pub(super) has_issuer: bool,
-    pub(super) confirmation: Option<&'static str>,
+    pub(super) role: &'static str,
     /// The session's CSRF token.
     pub(super) key: String,
     /// The node that answers.
@@ -89,7 +91,11 @@ impl Frame {
             may_operate: who.may_operate().is_ok(),
             may_act: who.may_act().is_ok(),
             has_issuer: who.has_issuer,
-            confirmation: who.confirmation,
+            role: match who.session.account.role {
+                Some(Role::Admin) => "Admin",
+                Some(Role::Operator) => "Operator",
+                Some(Role::Viewer) | None => "Viewer",
+            },
             key: who.session.form_key.clone(),
             node: who.node.clone(),
             at: time::clock(now()),
@@ -118,13 +124,23 @@ pub(super) struct Refusal {
     pub(super) status: StatusCode,
     /// The reason and, if there is one, the fix.
     pub(super) lines: Vec<String>,
+    /// The request has no session. A wrong password has the same status.
+    needs_sign_in: bool,
 }
 
 impl Refusal {
     pub(super) fn new(status: StatusCode, text: impl Into<Advised>) -> Self {
         let Advised { why, fix } = text.into();
         let lines = [why].iter().chain(&fix).map(|it| sentence(it)).collect();
-        Self { status, lines }
+        Self {
+            status,
+            lines,
+            needs_sign_in: false,
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        self.lines.join(" ")
     }
 
     fn title(&self) -> &'static str {
@@ -139,7 +155,10 @@ impl Refusal {
 
 impl From<Problem> for Refusal {
     fn from(problem: Problem) -> Self {
-        Self::new(problem.status(), problem.text())
+        Self {
+            needs_sign_in: matches!(problem, Problem::NotSignedIn),
+            ..Self::new(problem.status(), problem.text())
+        }
     }
 }
 
@@ -170,13 +189,14 @@ impl From<Error> for Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        if self.status == StatusCode::UNAUTHORIZED {
+        if self.needs_sign_in {
             return Redirect::to("/sign-in").into_response();
         }
-        match web::html(&self) {
+        let page = match web::html(&self) {
             Ok(text) => with_retry((self.status, Html(text)).into_response()),
-            Err(_) => (self.status, self.lines.join(" ")).into_response(),
-        }
+            Err(_) => (self.status, self.text()).into_response(),
+        };
+        (Extension(Refused::new(self.status, self.text())), page).into_response()
     }
 }
 

@@ -12,9 +12,9 @@ use holdfast_operations::Error;
 use holdfast_operations::domains::sender_list::{self, SenderAction, SenderRequest, SenderSearch};
 
 use super::Console;
-use super::page::{Answer, Frame, Refusal, render, sentence};
+use super::page::{Answer, Frame, render, sentence};
 use super::session::{Posted, SignedIn};
-use crate::web::filters;
+use crate::web::{Done, Fields, filters};
 
 const ROWS_MAX: usize = 100;
 
@@ -32,56 +32,11 @@ struct SendersPage {
     q: String,
     rows: Vec<SenderRow>,
     has_more: bool,
-    form: SenderForm,
-    /// What the form has just done.
-    done: Option<String>,
-    warnings: Vec<String>,
-    /// Why the form has failed.
-    error: Option<String>,
 }
 
 struct SenderRow {
     entry: SenderEntry,
     is_overridden: bool,
-}
-
-/// The fields of a form, as they were typed.
-struct SenderForm {
-    action: String,
-    entry: String,
-    domain: String,
-    lasts: String,
-}
-
-impl Default for SenderForm {
-    fn default() -> Self {
-        Self {
-            action: "block".to_owned(),
-            entry: String::new(),
-            domain: String::new(),
-            lasts: "7d".to_owned(),
-        }
-    }
-}
-
-impl SenderForm {
-    fn request(&self) -> Result<SenderRequest, Error> {
-        let given = |value: &String| (!value.is_empty()).then(|| value.clone());
-        let lasts = given(&self.lasts).as_deref().map(notation::span);
-        let wrong_time = |_| Error::wrong("the end is not a time such as 7d");
-        Ok(SenderRequest {
-            action: match self.action.as_str() {
-                "block" => SenderAction::Block,
-                "allow" => SenderAction::Allow,
-                "remove" => SenderAction::Remove,
-                _ => return Err(Error::wrong("the form names no known action")),
-            },
-            senders: Vec::from_iter(given(&self.entry)),
-            domain: given(&self.domain),
-            lasts: lasts.transpose().map_err(wrong_time)?,
-            dry_run: false,
-        })
-    }
 }
 
 pub(super) async fn list(
@@ -92,36 +47,39 @@ pub(super) async fn list(
     render(&page(&console, &who, bare(asked.q.trim())).await?)
 }
 
-/// Answers with the list itself, so that the page can show warnings, or an error beside what was typed. Repeating the
-/// form does no harm.
 pub(super) async fn change(
     State(console): State<Arc<Console>>,
     Posted { who, fields }: Posted,
 ) -> Answer {
     who.may_act()?;
-    let form = SenderForm {
-        action: fields.get("do").to_owned(),
-        entry: fields.get("entry").to_owned(),
-        domain: fields.get("domain").to_owned(),
-        lasts: fields.get("for").to_owned(),
+    let change = sender_list::change(&console.cluster, &who.person(), request(&fields)?).await?;
+    let mut lines = change.lines(false);
+    lines.extend(change.warnings.iter().map(|it| sentence(it)));
+    let (done, text) = (Done::at("/senders"), lines.join(" "));
+    let done = if change.warnings.is_empty() {
+        done.saying(text)
+    } else {
+        done.warning(text)
     };
-    let changed = sender_list::change(&console.cluster, &who.person(), form.request()?).await;
-    let mut page = page(&console, &who, "").await?;
-    match changed {
-        Ok(change) => {
-            page.done = Some(change.lines(false).join(" "));
-            page.warnings = change.warnings.iter().map(|it| sentence(it)).collect();
-            render(&page)
-        }
-        Err(error) => {
-            let Refusal { status, lines } = error.into();
-            page.error = Some(lines.join(" "));
-            if form.action != "remove" {
-                page.form = form;
-            }
-            Ok((status, render(&page)?).into_response())
-        }
-    }
+    Ok(done.into_response())
+}
+
+fn request(fields: &Fields) -> Result<SenderRequest, Error> {
+    let given = |name: &str| Some(fields.get(name).to_owned()).filter(|it| !it.is_empty());
+    let lasts = given("for").as_deref().map(notation::span);
+    let wrong_time = |_| Error::wrong("the end is not a time such as 7d");
+    Ok(SenderRequest {
+        action: match (fields.get("do"), fields.get("rule")) {
+            ("add", "block") => SenderAction::Block,
+            ("add", "allow") => SenderAction::Allow,
+            ("remove", _) => SenderAction::Remove,
+            _ => return Err(Error::wrong("the form names no known action")),
+        },
+        senders: Vec::from_iter(given("entry")),
+        domain: given("domain"),
+        lasts: lasts.transpose().map_err(wrong_time)?,
+        dry_run: false,
+    })
 }
 
 async fn page(console: &Console, who: &SignedIn, text: &str) -> Result<SendersPage, Error> {
@@ -148,9 +106,5 @@ async fn page(console: &Console, who: &SignedIn, text: &str) -> Result<SendersPa
         q: text.to_owned(),
         rows,
         has_more,
-        form: SenderForm::default(),
-        done: None,
-        warnings: Vec::new(),
-        error: None,
     })
 }

@@ -8,6 +8,7 @@ use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Redirect};
 use holdfast_context::Cluster;
 use holdfast_ledger::{BATCH_BYTES, Content, Disposal, KvError, KvRead, Metered, query};
+use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::bytes;
 use holdfast_mail::typed::{self, AddressPattern};
 use holdfast_mail::{MessageId, Timestamp};
@@ -126,7 +127,12 @@ pub(super) async fn show(
         return render(&page);
     }
     let cluster = &console.cluster;
-    let found = find(cluster, &mut page.parameters, page.finds_subjects);
+    let found = find(
+        cluster,
+        &mut page.parameters,
+        page.finds_subjects,
+        &mut page.notes,
+    );
     let (found, reports) = tokio::join!(found, cluster.reports_with_tries());
     let (mut cases, mut reply) = match found {
         Ok(found) => found,
@@ -139,7 +145,10 @@ pub(super) async fn show(
     };
     // A list has fewer rows than a trace has complete messages.
     reply.abridged = 0;
-    page.notes = trace::gaps(&reply, "choose a shorter time, or a full address");
+    page.notes.extend(trace::gaps(
+        &reply,
+        "choose a shorter time, or a full address",
+    ));
     if let Some(id) = page.parameters.own_id() {
         page.parameters.id = id.to_string();
         page.is_one = true;
@@ -157,7 +166,11 @@ pub(super) async fn show(
     } else if !page.parameters.id.is_empty()
         && let [Case { id: Some(id), .. }] = cases[..]
     {
-        return Ok(Redirect::to(&format!("/trace?id={id}")).into_response());
+        let mut url = format!("/trace?id={id}");
+        if !page.parameters.words.is_empty() {
+            url += &format!("&words={}", encoded(&page.parameters.words));
+        }
+        return Ok(Redirect::to(&url).into_response());
     }
     let wanted = if page.is_one {
         String::new()
@@ -210,26 +223,59 @@ pub(super) async fn show(
 
 /// The messages that match, and the trace that they are from.
 ///
-/// A Message-ID looks like an address. If no message has the id, the text moves to the field in which it finds mail.
+/// A Message-ID looks like an address. So a text moves to the field in which it finds mail. An id and words are not
+/// combined, because words cannot find all mail that an id finds. `notes` says which of the two was used.
 async fn find(
     cluster: &Cluster,
     query: &mut TraceQuery,
     finds_subjects: bool,
+    notes: &mut Vec<String>,
 ) -> Result<(Vec<Case>, MailTraceReply), Error> {
-    if query.id.is_empty() && !query.words.is_empty() {
-        return find_words(cluster, query, finds_subjects).await;
+    let has_words = !query.words.is_empty();
+    if !has_words || !query.id.is_empty() {
+        let reply = trace::trace(cluster.clone(), &query.request()).await?;
+        let is_found = !reply.story.is_empty() || query.names_listed_mail(&cluster.view())?;
+        if !has_words && !is_found {
+            let others = query.with_id_as_address();
+            let moved = first_with_mail(cluster, query, others).await?;
+            return Ok(with_cases(moved.unwrap_or(reply)));
+        }
+        if is_found {
+            notes.extend(
+                has_words.then(|| "The ID has found mail, so the words were not used.".to_owned()),
+            );
+            return Ok(with_cases(reply));
+        }
+        let id = plain(&std::mem::take(&mut query.id));
+        notes.push(format!(
+            "The ID {id} has found no mail, so only the other fields were used."
+        ));
     }
-    let reply = trace::trace(cluster.clone(), &query.request()).await?;
-    if reply.story.is_empty() {
-        for other in query.with_id_as_address() {
-            let reply = trace::trace(cluster.clone(), &other.request()).await?;
-            if !reply.story.is_empty() {
-                *query = other;
-                return Ok((trace::cases(&reply.story), reply));
-            }
+    let others = Vec::from_iter(query.with_words_as_id());
+    match first_with_mail(cluster, query, others).await? {
+        Some(reply) => Ok(with_cases(reply)),
+        None => find_words(cluster, query, finds_subjects).await,
+    }
+}
+
+/// Replaces the query by the first of `others` that finds mail, and returns its trace.
+async fn first_with_mail(
+    cluster: &Cluster,
+    query: &mut TraceQuery,
+    others: Vec<TraceQuery>,
+) -> Result<Option<MailTraceReply>, Error> {
+    for other in others {
+        let reply = trace::trace(cluster.clone(), &other.request()).await?;
+        if !reply.story.is_empty() {
+            *query = other;
+            return Ok(Some(reply));
         }
     }
-    Ok((trace::cases(&reply.story), reply))
+    Ok(None)
+}
+
+fn with_cases(reply: MailTraceReply) -> (Vec<Case>, MailTraceReply) {
+    (trace::cases(&reply.story), reply)
 }
 
 /// The history has no header, so words find only queued and finished mail.
@@ -315,6 +361,26 @@ impl TraceQuery {
             .filter(|_| !self.has_message_id())
     }
 
+    /// Whether the id is that of queued or finished mail. Its history may be gone.
+    fn names_listed_mail(&self, view: &dyn KvRead) -> Result<bool, KvError> {
+        let Some(id) = self.own_id() else {
+            return Ok(false);
+        };
+        Ok(!Search::all(Rights::operator())
+            .message_rows(view, id)?
+            .is_empty())
+    }
+
+    /// The search that is meant if the words are a Message-ID, as `<id@host>` may be.
+    fn with_words_as_id(&self) -> Option<Self> {
+        MailDescription::message_id(&self.words).filter(|id| id.contains('@'))?;
+        Some(Self {
+            id: self.words.clone(),
+            words: String::new(),
+            ..self.clone()
+        })
+    }
+
     fn has_message_id(&self) -> bool {
         self.id.contains('@') || typed::message_id_line(&self.id).is_some()
     }
@@ -395,7 +461,7 @@ impl Row {
             };
             let address = |to: &&Recipient| match to.address.as_str() {
                 "" => "(none named)".to_owned(),
-                address => plain(address),
+                address => plain(&to_unicode(address)),
             };
             rows.push(Self {
                 id: case.id,
@@ -455,6 +521,12 @@ fn words(event: &Traced) -> (String, String) {
         return (sentence, plain(&event.text));
     }
     let mut event = event.clone();
+    let names = event
+        .to
+        .iter_mut()
+        .chain(&mut event.from)
+        .chain([&mut event.domain]);
+    names.for_each(|name| *name = to_unicode(name).into_owned());
     let meaning = match event.kind.as_str() {
         _ if !event.fate.is_empty() => None,
         "away" => Some(format!(
@@ -518,6 +590,21 @@ fn step(event: &Traced) -> Step {
 fn sender(reverse_path: &str) -> String {
     match reverse_path {
         "" => "<>".to_owned(),
-        address => plain(address),
+        address => plain(&to_unicode(address)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_names_domains_as_people_write_them() {
+        let event = Traced {
+            kind: "kept".to_owned(),
+            to: vec!["joe@xn--mller-kva.test".to_owned()],
+            ..Traced::default()
+        };
+        assert_eq!(step(&event).text, "Kept for joe@müller.test");
     }
 }

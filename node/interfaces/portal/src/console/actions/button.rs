@@ -20,6 +20,8 @@ pub(in crate::console) struct Button {
     message: Option<MessageId>,
     asks_first: bool,
     needs_time: bool,
+    /// The URL then names the domain, so that a reload finds its page.
+    answers_with_page: bool,
 }
 
 impl Button {
@@ -45,6 +47,7 @@ impl Button {
             message,
             asks_first: matches!(action, Action::Drain(_) | Action::EndPause(_)),
             needs_time: matches!(action, Action::Pause(_)),
+            answers_with_page: matches!(action, Action::Check(_)),
         }
     }
 

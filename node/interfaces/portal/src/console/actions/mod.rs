@@ -11,7 +11,6 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect};
-use holdfast_config::notation;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Disposal, KvError, KvRead, Role, query};
 use holdfast_mail::{Domain, MessageId};
@@ -21,14 +20,13 @@ use holdfast_operations::mail_action::{self, LateTransfers, Selection};
 use holdfast_operations::mail_search::MailFilter;
 use holdfast_operations::maintenance::name_use::{NameUse, Zones};
 use holdfast_operations::maintenance::{drain, find_node};
-use holdfast_operations::self_service::DomainActor;
 use holdfast_operations::{Error, Person};
 use holdfast_reports::trace::message_id;
 
 use super::page::{Answer, Frame, Refusal, encoded, render, sentence};
 use super::session::{Posted, SignedIn};
 use super::{Console, domain_page, nodes};
-use crate::web::Fields;
+use crate::web::{Done, Fields, Shown};
 pub(super) use button::Button;
 
 /// A text is the name of a node or an account. The domain of a message is that of its queue.
@@ -109,36 +107,6 @@ fn page_of_message(id: MessageId) -> String {
     format!("/trace?id={id}")
 }
 
-/// What the page after an action says, by the query of its URL.
-pub(super) fn confirmation(query: &str) -> Option<&'static str> {
-    let verb = query.split('&').find_map(|it| it.strip_prefix("done="))?;
-    Some(match verb {
-        "deliver" => {
-            "Delivery was started for all queued mail of the domain. Mail stays queued until the server accepts it. \
-             Refused mail and mail on hold are not included."
-        }
-        "nothing" => {
-            "No mail of the domain is waiting for delivery. Refused mail needs Retry, and mail on hold needs Release."
-        }
-        "pause" => "Delivery was paused.",
-        "end-pause" => "The pause was ended.",
-        "hold" => "The message was put on hold.",
-        "hold-late" => {
-            "The message was put on hold, but its transfer had already begun. It may still arrive."
-        }
-        "hold-unsure" => {
-            "The message was put on hold. A node did not say what it is transferring, so the message may still arrive."
-        }
-        "release" => "The message was released.",
-        "retry" => "The message was queued again.",
-        "retry-all" => "The refused mail of the domain was queued again.",
-        "drain" => "The node accepts no new mail.",
-        "undrain" => "The node was undrained.",
-        "unlock" => "The account was unlocked.",
-        _ => return None,
-    })
-}
-
 pub(super) async fn run(
     State(console): State<Arc<Console>>,
     Path(verb): Path<String>,
@@ -147,43 +115,45 @@ pub(super) async fn run(
     who.may_act()?;
     let (cluster, person) = (&console.cluster, &who.person());
     let action = Action::parse(cluster, &verb, &fields).await?;
-    let mut done = verb.as_str();
-    match &action {
-        Action::Check(domain) => return check::show(cluster, &who, domain).await,
-        Action::Deliver(domain) => {
-            if mail_action::deliver(cluster, person, domain.clone()).await? == 0 {
-                done = "nothing";
-            }
+    // A button beside a message leads back to that message.
+    let page =
+        Done::at(message_id(fields.get("id")).map_or_else(|_| action.page(), page_of_message));
+    let done = match &action {
+        Action::Check(domain) => {
+            return Ok(Shown::Question.page(check::show(cluster, &who, domain).await?));
         }
+        Action::Deliver(domain) => deliver(cluster, person, domain, page).await?,
         Action::Pause(domain) => {
-            let time = notation::span(fields.get("for")).map_err(|why| {
-                Error::wrong(why.or("the length of the pause is not a time such as 1h"))
-            })?;
-            DomainActor::new(cluster, person, domain)
-                .pause(time)
-                .await?;
+            pause::begin(cluster, person, domain, fields.get("for")).await?;
+            page.saying("Delivery was paused.")
         }
         Action::EndPause(domain) => {
-            DomainActor::new(cluster, person, domain)
-                .end_pause()
-                .await?
+            pause::end(cluster, person, domain, fields.get("since")).await?;
+            page.saying("The pause was ended.")
         }
-        Action::Hold(id, domain) => done = hold(cluster, person, *id, domain).await?,
+        Action::Hold(id, domain) => hold(cluster, person, *id, domain, page).await?,
         Action::Release(id, domain) => {
             let message = Selection::Ids(vec![*id]);
-            dispose(cluster, person, Disposal::Release, domain, message).await?
+            dispose(cluster, person, Disposal::Release, domain, message).await?;
+            page.saying("The message was released.")
         }
         Action::Retry(id, domain) => {
             let message = Selection::Ids(vec![*id]);
-            dispose(cluster, person, Disposal::Requeue, domain, message).await?
+            dispose(cluster, person, Disposal::Requeue, domain, message).await?;
+            page.saying("The message was queued again.")
         }
         Action::RetryAll(domain) => {
             let all = Selection::Search(MailFilter::default());
-            dispose(cluster, person, Disposal::Requeue, domain, all).await?
+            dispose(cluster, person, Disposal::Requeue, domain, all).await?;
+            page.saying("The refused mail of the domain was queued again.")
         }
-        Action::Drain(node) => drain::set(cluster, person, find_node(cluster, node)?, true).await?,
+        Action::Drain(node) => {
+            drain::set(cluster, person, find_node(cluster, node)?, true).await?;
+            page.saying(format!("{node} was drained."))
+        }
         Action::Undrain(node) => {
-            drain::set(cluster, person, find_node(cluster, node)?, false).await?
+            drain::set(cluster, person, find_node(cluster, node)?, false).await?;
+            page.saying(format!("{node} was undrained."))
         }
         Action::Unlock(name) => {
             change::check_role(cluster, Role::Operator, name)?;
@@ -193,32 +163,52 @@ pub(super) async fn run(
                 ..Change::default()
             };
             change::set(cluster, person, &console.authenticator, unlock).await?;
+            page.saying("The account was unlocked.")
         }
-    }
+    };
     // The next page must show the change, also at a node that does not lead.
     cluster.read_barrier().await;
-    // A button beside a message leads back to that message.
-    let page = message_id(fields.get("id")).map_or_else(|_| action.page(), page_of_message);
-    let separator = if page.contains('?') { '&' } else { '?' };
-    Ok(Redirect::to(&format!("{page}{separator}done={done}")).into_response())
+    Ok(done.into_response())
 }
 
-/// Returns the word for the [`confirmation`].
+async fn deliver(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+    page: Done,
+) -> Result<Done, Error> {
+    let waiting = mail_action::deliver(cluster, person, domain.clone()).await?;
+    Ok(match waiting {
+        0 => page.warning(
+            "No mail of the domain was waiting for delivery. Refused mail needs Retry, and mail on hold needs Release.",
+        ),
+        _ => page.saying(
+            "Delivery was started for all queued mail of the domain. Mail stays queued until the server accepts it. \
+             Refused mail and mail on hold are not included.",
+        ),
+    })
+}
+
 async fn hold(
     cluster: &Cluster,
     person: &Person,
     id: MessageId,
     domain: &Domain,
-) -> Result<&'static str, Error> {
+    page: Done,
+) -> Result<Done, Error> {
     let message = Selection::Ids(vec![id]);
     dispose(cluster, person, Disposal::Hold, domain, message.clone()).await?;
     let late = LateTransfers::find(cluster, Disposal::Hold, Some(domain), &message).await?;
     Ok(if !late.messages.is_empty() {
-        "hold-late"
+        page.warning(
+            "The message was put on hold, but its transfer had already begun. It may still arrive.",
+        )
     } else if !late.unknown_nodes.is_empty() {
-        "hold-unsure"
+        page.warning(
+            "The message was put on hold. A node did not say what it is transferring, so the message may still arrive.",
+        )
     } else {
-        "hold"
+        page.saying("The message was put on hold.")
     })
 }
 
@@ -238,9 +228,9 @@ async fn dispose(
     cluster.read_barrier().await;
     let done = mail_action::run(cluster, person, &action, Some(domain), selection).await?;
     if done.messages == 0 {
-        let error =
-            Error::conflict("the state of the mail has changed in the meantime").unchanged();
-        return Err(error.operator_fix("go back, and reload its page"));
+        return Err(
+            Error::conflict("the state of the mail has changed in the meantime").unchanged(),
+        );
     }
     Ok(())
 }
@@ -249,6 +239,8 @@ async fn dispose(
 #[serde(default)]
 pub(super) struct NameQuery {
     name: String,
+    /// The message whose page has the button, if any.
+    id: String,
 }
 
 #[derive(Template)]
@@ -267,16 +259,20 @@ pub(super) async fn ask(
     State(console): State<Arc<Console>>,
     who: SignedIn,
     Path(verb): Path<String>,
-    Query(NameQuery { name }): Query<NameQuery>,
+    Query(NameQuery { name, id }): Query<NameQuery>,
 ) -> Answer {
     who.may_act()?;
-    if verb == "end-pause" {
-        return pause::ask(&console.cluster, &who, &name).await;
+    let cluster = &console.cluster;
+    match verb.as_str() {
+        "drain" => ask_before_drain(&console, &who, name).await,
+        "end-pause" => pause::ask(cluster, &who, &name, message_id(&id).ok()).await,
+        // The browser reloads the result of a check, or an error, with a GET.
+        "check" if !name.is_empty() => Ok(Redirect::to(&domain_page::link(&name)).into_response()),
+        _ => Ok(Redirect::to("/").into_response()),
     }
-    if verb != "drain" {
-        let text = "this address works only through its button";
-        return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, text));
-    }
+}
+
+async fn ask_before_drain(console: &Console, who: &SignedIn, name: String) -> Answer {
     let node = find_node(&console.cluster, &name)?;
     let plan = drain::dry_run(&console.cluster, node, true).await;
     let (status, lines) = match plan.map_err(Refusal::from) {
@@ -291,7 +287,7 @@ pub(super) async fn ask(
         Err(refusal) => (refusal.status, refusal.lines),
     };
     let page = render(&DrainQuestion {
-        frame: Frame::new(&who, "/"),
+        frame: Frame::new(who, "/"),
         back: nodes::link(&name),
         name,
         is_safe: status.is_success(),

@@ -39,7 +39,9 @@ struct Page {
     runbook: Option<(&'static str, String)>,
     /// The node is drained, and the cluster can do without it.
     may_stop: bool,
-    maintenance: String,
+    maintenance: Prose,
+    /// Names the domains whose MX records list no other node that accepts mail.
+    domains_warning: Option<String>,
     /// `None`: the cluster needs the node, so it cannot be drained.
     button: Option<Button>,
     drained_since: Option<Sentence>,
@@ -77,8 +79,13 @@ pub(in crate::console) async fn show(
     };
     let (may_stop, maintenance) = advice.unwrap_or_else(|error| {
         let why = sentence(error.brief());
-        (false, format!("Do not stop {name} now. {why}"))
+        let fix = error.for_operators().fix.map(|fix| sentence(&fix));
+        let advice = format!("Do not stop {name} now. {why} {}", fix.unwrap_or_default());
+        (false, advice)
     });
+    let name_use = NameUse::find(&console.cluster, NodeId(status.id), Zones::Stored).await?;
+    // Without a quorum, this node does not know which others accept mail.
+    let domains_warning = name_use.last_node_warning().filter(|_| all.quorum);
     let mut links = links::between(&all.nodes, &console.watch.round_trips());
     links.retain(|link| link.ends.contains(&at));
     let incidents = all.incidents.iter().filter(|it| it.node == status.name);
@@ -88,7 +95,8 @@ pub(in crate::console) async fn show(
         frame: Frame::new(&who, "/"),
         runbook: alert.map(|alert| (alert, runbooks::title(alert))),
         may_stop,
-        maintenance,
+        maintenance: Prose::with_commands(maintenance),
+        domains_warning: domains_warning.map(|it| sentence(&it)),
         button: action.map(|action| Button::new(&who, action)),
         drained_since: drained_since(&console, status).map(Sentence::from),
         condition_since: console.watch.since(status, now()).into(),
@@ -112,17 +120,7 @@ async fn maintenance(console: &Console, node: &NodeStatus) -> Result<(bool, Stri
         (false, false) => "Drain the node only if it should accept no mail when it returns.",
         (false, true) => "The node is drained. Undrain it when it runs again.",
         (true, false) => {
-            let name_use = NameUse::find(&console.cluster, id, Zones::Stored).await?;
-            if let Some(warning) = name_use.last_node_warning() {
-                return Ok((
-                    false,
-                    format!(
-                        "The quorum does not need this node now. {}",
-                        sentence(&warning)
-                    ),
-                ));
-            }
-            "The cluster can do without this node now. Drain it before you stop it."
+            "The other nodes are a quorum without this one. Drain it before you stop it."
         }
         (true, true) => {
             let (progress, is_done) = drain::progress(&console.cluster, id).await?;

@@ -1,7 +1,6 @@
 //! How the console shows the state of a node.
 
 use holdfast_reports::NodeStatus;
-use holdfast_reports::faults::Gravity;
 use holdfast_reports::faults::node::faults;
 
 pub(in crate::console) struct Words {
@@ -15,8 +14,7 @@ impl From<&NodeStatus> for Words {
     fn from(node: &NodeStatus) -> Self {
         let (colour, badge, predicate) = match faults(node).next() {
             None => ("green", "Up", "is up"),
-            Some(fault) if fault.gravity == Gravity::Down => ("red", fault.badge, fault.says),
-            Some(fault) => ("yellow", fault.badge, fault.says),
+            Some(fault) => (fault.gravity.colour().word(), fault.badge, fault.says),
         };
         Self {
             colour,
