@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::portal::{Api, LAPTOP};
 use crate::people::inbox::{look, post};
+use crate::people::outcomes;
 use crate::{DOMAIN, JOE, add_account, apart, portal, sign_in};
 
 #[test]
@@ -51,8 +52,12 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
         );
         assert_eq!(page.text().matches("refuses connections").count(), 1);
         look(&page, "list-1");
-        page.press("Older mail");
-        page.expect("Riverside Shipyard");
+        page.follow("Older mail");
+        page.expect("No older mail.");
+        page.follow("Your offer");
+        page.click(".back a");
+        page.follow("Newer mail");
+        page.expect("Mia Berg");
 
         // Mail that comes after the question is not deleted.
         page.fill("input[type=search]", "WATCHES daily\n");
@@ -90,6 +95,7 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
             found["mail"][0]["author_name"], "Riverside Shipyard",
             "{found}"
         );
+        outcomes::through_an_outage(&sandbox, &mut primary, &page);
         assert_eq!(page.complaints(), [""; 0]);
     });
 }

@@ -87,9 +87,20 @@ impl<'a> Message<'a> {
 
     /// All bodies as plain text, with `\n` between the lines and without other control characters but tabs.
     pub fn text(&self) -> String {
+        self.as_text(&self.bodies(Role::Text))
+    }
+
+    /// Like [`Self::text`], but of the HTML alternative, which can have other words. `None`: there is no alternative.
+    pub fn text_of_html_alternative(&self) -> Option<String> {
+        let [plain, html] = [Role::Text, Role::Html].map(|role| self.bodies(role));
+        let is_same = (plain.iter().map(|it| &it.range)).eq(html.iter().map(|it| &it.range));
+        (!is_same).then(|| self.as_text(&html))
+    }
+
+    fn as_text(&self, bodies: &[&Part]) -> String {
         let mut text = String::new();
         let mut bytes_left = BODIES_BYTES_MAX;
-        for part in self.bodies(Role::Text) {
+        for part in bodies {
             let body = self.decoded(part, bytes_left);
             let body = match part.role {
                 Role::Html => line::lines(&html::as_text(&body, TEXT_BYTES_MAX)),

@@ -29,8 +29,28 @@ impl Summarizer {
         });
     }
 
-    pub fn finish(mut self) -> Summary {
+    pub fn finish(self) -> Summary {
+        let whole = self.finish_uncut();
+        Summary {
+            from_name: field(&whole.from_name),
+            from_address: field(&whole.from_address),
+            to: field(&whole.to),
+            subject: field(&whole.subject),
+            has_attachments: whole.has_attachments,
+        }
+    }
+
+    /// For a search. The texts may be too long to be stored.
+    pub fn finish_uncut(mut self) -> Summary {
         self.step(summary).unwrap_or_default()
+    }
+
+    /// Whether [`Self::finish`] may have cut a text of this summary.
+    pub fn may_have_cut(summary: &Summary) -> bool {
+        /// A cut also removes a split character, and the blanks before it.
+        const SLACK_BYTES: usize = 8;
+        let is_full = |text: &str| text.len() + SLACK_BYTES >= Summary::FIELD_BYTES_MAX;
+        summary.texts().into_iter().any(is_full)
     }
 
     fn step<T>(&mut self, step: impl FnOnce(&mut Structure) -> T) -> Option<T> {
@@ -48,10 +68,10 @@ fn summary(structure: &mut Structure) -> Summary {
     let to = [Name::To, Name::Cc].into_iter().flat_map(list);
     let to: Vec<String> = to.map(|it| it.to_string()).collect();
     Summary {
-        from_name: field(&from.name),
-        from_address: field(&from.address),
-        to: field(&to.join(", ")),
-        subject: field(&header::subject(structure)),
+        from_name: from.name,
+        from_address: from.address,
+        to: to.join(", "),
+        subject: header::subject(structure),
         has_attachments: structure.has_attachments,
     }
 }
@@ -64,6 +84,21 @@ fn field(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cut_summary_is_recognised_wherever_the_cut_falls() {
+        for letters in 240..270 {
+            let subject = format!("{} \u{1f6a2} ferry", "a".repeat(letters));
+            let [cut, whole] = [Summarizer::finish, Summarizer::finish_uncut].map(|finish| {
+                let mut summarizer = Summarizer::default();
+                summarizer.read(format!("Subject: {subject}\r\n\r\n").as_bytes());
+                finish(summarizer)
+            });
+            assert_eq!(whole.subject, subject);
+            assert!(cut == whole || Summarizer::may_have_cut(&cut), "{letters}");
+        }
+        assert!(!Summarizer::may_have_cut(&Summary::default()));
+    }
 
     #[test]
     fn a_fault_of_the_reader_costs_only_the_summary() {

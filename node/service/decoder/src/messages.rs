@@ -180,7 +180,7 @@ impl Take for Attachment {
     }
 }
 
-/// Whether each of these normalised words is in the text, or in the name of a file.
+/// Whether each of these normalised words is in the text, in the HTML, or in the name of a file.
 #[derive(Serialize, Deserialize)]
 pub struct Searched(pub Vec<String>);
 
@@ -190,7 +190,8 @@ impl Take for Searched {
 
     fn take(self, Decoded(message): &Decoded<'_, '_>, _: &mut Vec<u8>) -> bool {
         let text = message.text();
-        let all = search::lines(message.file_names().chain([text.as_str()]));
+        let html = message.text_of_html_alternative().unwrap_or_default();
+        let all = search::lines(message.file_names().chain([text.as_str(), html.as_str()]));
         self.0.iter().all(|word| all.contains(word.as_str()))
     }
 }

@@ -69,6 +69,9 @@ pub(super) struct MailList {
     mail: Vec<Message>,
     /// For the next page. A page may be short or empty although more follow.
     after: Option<u64>,
+    /// The ids of messages that may match `q` too, because the rest of their long headers cannot be read now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unsearched: Vec<String>,
 }
 
 /// The recipients of a message that are in one state.
@@ -179,6 +182,7 @@ pub(super) async fn list(
     Ok(Json(MailList {
         mail: page.rows.iter().map(message).collect(),
         after: page.next.map(|seq| seq.0),
+        unsearched: page.unsearched.iter().map(ToString::to_string).collect(),
     }))
 }
 

@@ -2,19 +2,25 @@
 //!
 //! All who share the address see the message. Only the inbox that wrote it sees its blind copies.
 
+use std::collections::BTreeSet;
+
 use holdfast_ledger::query::{self, SENT_LATE_AFTER, is_disclosed};
 use holdfast_ledger::{KvError, KvRead};
-use holdfast_mail::{Address, Envelope, ReversePath, Timestamp};
+use holdfast_mail::{Address, Envelope, MessageId, ReversePath, Timestamp};
 use holdfast_message::shown;
 use holdfast_operations::mail_search::{MailRow, Rights};
 use holdfast_operations::whereabouts::Reader;
 
 use super::Visitor;
 use crate::domain_status::copies::Copies;
+use crate::reading::arrival::Arrival;
 use crate::reading::progress::{self, Recipient, State};
 
 /// How many of a domain's oldest outgoing messages [`late`] examines.
 const WAITING_MAX: usize = 500;
+
+/// The parameter `show` of a message that is in both lists, and was opened from the list of sent mail.
+pub(crate) const FROM_SENT: &str = "sent";
 
 pub(crate) struct Sent {
     /// The recipients that this inbox may see.
@@ -37,6 +43,39 @@ fn own_sender<'e>(visitor: &Visitor, envelope: &'e Envelope) -> Option<&'e Addre
     (envelope.account.is_some() && has_copy && visitor.is_named(sender)).then_some(sender)
 }
 
+/// The envelope of the row, if the inbox has sent the message.
+fn own_envelope(
+    view: &dyn KvRead,
+    visitor: &Visitor,
+    row: &MailRow,
+) -> Result<Option<Envelope>, KvError> {
+    if !Address::from_stored(&row.sender).is_ok_and(|it| visitor.is_named(&it)) {
+        return Ok(None);
+    }
+    Ok(query::envelope(view, row.id)?.filter(|it| own_sender(visitor, it).is_some()))
+}
+
+fn is_received(view: &dyn KvRead, visitor: &Visitor, envelope: &Envelope) -> Result<bool, KvError> {
+    for (index, to) in envelope.recipients.iter().enumerate() {
+        if !query::is_senders_copy(envelope, index) && visitor.gets(view, &to.address)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the row is only the sender's copy, and so is not in the list of received mail.
+pub(super) fn is_only_sent(
+    view: &dyn KvRead,
+    visitor: &Visitor,
+    row: &MailRow,
+) -> Result<bool, KvError> {
+    match own_envelope(view, visitor, row)? {
+        Some(envelope) => Ok(!is_received(view, visitor, &envelope)?),
+        None => Ok(false),
+    }
+}
+
 impl Sent {
     /// `None`: the inbox has only received the message.
     pub(crate) fn read(
@@ -46,14 +85,7 @@ impl Sent {
         row: &MailRow,
         now: Timestamp,
     ) -> Result<Option<Self>, KvError> {
-        if !Address::from_stored(&row.sender).is_ok_and(|it| visitor.is_named(&it)) {
-            return Ok(None);
-        }
-        let envelope = query::envelope(view, row.id)?;
-        let Some(envelope) = envelope
-            .as_ref()
-            .filter(|it| own_sender(visitor, it).is_some())
-        else {
+        let Some(envelope) = &own_envelope(view, visitor, row)? else {
             return Ok(None);
         };
         let rights = Rights::inbox(&visitor.domain, &visitor.inbox);
@@ -62,12 +94,8 @@ impl Sent {
         let mut sent = Self {
             recipients: Vec::new(),
             written_by: colleague.map_or_else(String::new, |it| shown(&it.inbox.to_unicode())),
-            is_received: false,
+            is_received: is_received(view, visitor, envelope)?,
         };
-        for (index, to) in envelope.recipients.iter().enumerate() {
-            sent.is_received |=
-                !query::is_senders_copy(envelope, index) && visitor.gets(view, &to.address)?;
-        }
         for found in &copies.whereabouts(view, &rights, envelope.id, now)? {
             let index = found.index as usize;
             let to = envelope.recipients.get(index);
@@ -78,8 +106,13 @@ impl Sent {
                 .domains()
                 .any(|(domain, _)| to.address.domain() == Some(domain));
             let sent_at = envelope.received_at;
+            let reader = if is_colleague {
+                Reader::Employee
+            } else {
+                Reader::Sender
+            };
             let mut recipient =
-                Recipient::from_whereabouts(found, is_colleague, Reader::Sender, sent_at, now);
+                Recipient::from_whereabouts(found, is_colleague, reader, sent_at, now);
             match recipient.state {
                 State::WithColleague => {
                     recipient.says =
@@ -87,7 +120,7 @@ impl Sent {
                     recipient.next =
                         "A colleague who has an inbox here can read it now.".to_owned();
                 }
-                State::Late => recipient.next.push_str(" If it is urgent, call."),
+                State::Late | State::Refused => recipient.next.push_str(" If it is urgent, call."),
                 State::Delivered | State::Waiting | State::Failed => {}
             }
             recipient.is_blind = envelope.writer.is_some() && !is_disclosed(envelope, index);
@@ -105,6 +138,21 @@ impl Sent {
         progress::worst(&self.recipients)
     }
 
+    /// Whether the arrival is that of the sender's copy, and is worth a sentence beside the recipients.
+    pub(crate) fn shows_copy(&self, arrival: &Arrival) -> bool {
+        !self.is_received && arrival.is_trouble
+    }
+
+    pub(crate) fn label(&self) -> &'static str {
+        progress::label(&self.recipients)
+    }
+
+    /// Whether a recipient does not have the message although it should, and no bounce has said so yet.
+    pub(super) fn is_late(&self) -> bool {
+        let is_late = |to: &Recipient| matches!(to.state, State::Late | State::Refused);
+        self.recipients.iter().any(is_late)
+    }
+
     pub(super) fn has_failed_blind_copy(&self) -> bool {
         self.recipients
             .iter()
@@ -116,10 +164,14 @@ impl Sent {
     }
 }
 
-/// Counts the inbox's messages to external domains that are queued for longer than [`SENT_LATE_AFTER`].
-pub(super) fn late(view: &dyn KvRead, visitor: &Visitor, now: Timestamp) -> Result<u64, KvError> {
+/// The inbox's messages to external domains that are queued for longer than [`SENT_LATE_AFTER`].
+pub(super) fn late(
+    view: &dyn KvRead,
+    visitor: &Visitor,
+    now: Timestamp,
+) -> Result<BTreeSet<MessageId>, KvError> {
     let rights = Rights::inbox(&visitor.domain, &visitor.inbox);
-    let mut ids = Vec::new();
+    let mut ids = BTreeSet::new();
     for (domain, inbox) in visitor.domains() {
         for waiting in query::waiting_outside(view, domain, WAITING_MAX)? {
             let envelope = &waiting.envelope;
@@ -136,12 +188,11 @@ pub(super) fn late(view: &dyn KvRead, visitor: &Visitor, now: Timestamp) -> Resu
                 && query::address_held_since(view, domain, inbox, sender.local())?
                     <= envelope.id.at()
             {
-                ids.push(envelope.id);
+                ids.insert(envelope.id);
             }
         }
     }
-    ids.dedup();
-    Ok(ids.len() as u64)
+    Ok(ids)
 }
 
 #[cfg(test)]

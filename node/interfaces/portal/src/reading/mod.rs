@@ -2,7 +2,9 @@
 //!
 //! [`Reader::open`] decides who may read a message, and every access to content begins there. `page.rs` shows the
 //! message, and `files.rs` sends its parts. `preview.rs` has its first line, for a list. A decoder process parses it.
+//! `arrival.rs` says what has become of received mail, and `progress.rs` of sent mail.
 
+pub(crate) mod arrival;
 pub(crate) mod files;
 mod invitation;
 mod page;
@@ -25,7 +27,8 @@ use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_operations::Person;
-use holdfast_operations::mail_search::{MailRow, Rights, Search};
+use holdfast_operations::mail_search::words::Words;
+use holdfast_operations::mail_search::{MailRow, Rights, Search, whole_header};
 
 use crate::Portal;
 use crate::costs::READING;
@@ -193,23 +196,32 @@ impl Reader {
 }
 
 impl ContentSearch<'_> {
-    /// Whether each word is in the message's text, or in the name of a file. A message that has no content, or can
-    /// only be downloaded, has no words.
+    /// Whether each word is in the message's header or text, in the name of a file, or in one of `addresses`.
+    /// `None`: that is not known, because the message has no content, or can only be downloaded.
     pub(crate) async fn finds(
         &self,
         memory: &Reservation,
-        id: MessageId,
-        words: Vec<String>,
-    ) -> Result<bool, Problem> {
-        if words.is_empty() {
-            return Ok(true);
+        row: &MailRow,
+        addresses: &[&str],
+        words: &Words,
+    ) -> Result<Option<bool>, Problem> {
+        if words.missing_in(row.summary(), addresses).is_empty() {
+            return Ok(Some(true));
         }
-        let opened = match self.reader.open_unrecorded(self.portal, id) {
-            Err(Problem::NotFound) => return Ok(false),
+        let opened = match self.reader.open_unrecorded(self.portal, row.id) {
+            Err(Problem::NotFound) => return Ok(None),
             opened => opened?,
         };
-        let found = opened.decode(self.portal, memory, Searched(words)).await?;
-        Ok(found.is_ok_and(|it| it.answer))
+        let header = whole_header(&self.portal.cluster, row.id).await?;
+        let missing = words.missing_in(header.as_ref().unwrap_or(row.summary()), addresses);
+        if missing.is_empty() {
+            return Ok(Some(true));
+        }
+        let found = opened
+            .decode(self.portal, memory, Searched(missing))
+            .await?;
+        let is_found = found.ok().map(|it| it.answer);
+        Ok(is_found.filter(|is_found| *is_found || header.is_some()))
     }
 }
 

@@ -11,11 +11,12 @@ use holdfast_message::{Header, Level, Mailbox, ReplyTo, Sealed, Verdict, verdict
 use holdfast_operations::mail_search::MailRow;
 use tokio::time::Instant;
 
+use super::arrival::Arrival;
 use super::invitation::Event;
 use super::{HEADERS_TIME_MAX, MessageRequest, ReadableMessage};
 use crate::Portal;
-use crate::customer::mail::{self, Delivery, Line, search_text};
-use crate::inbox::sent::Sent;
+use crate::customer::mail::{self, Delivery, Line, ListPlace};
+use crate::inbox::sent::{FROM_SENT, Sent};
 use crate::page::{Frame, Problem, render, with_parameter};
 use crate::web::filters;
 
@@ -27,8 +28,6 @@ const PHOTOS_MAX: usize = 12;
 pub(super) struct Choice {
     /// Show the text of a message that also has HTML.
     text: bool,
-    /// The search that has led here.
-    q: String,
 }
 
 #[derive(Template)]
@@ -43,6 +42,8 @@ struct Page {
     /// For an account: all recipients of a message that its company has sent.
     outgoing: Option<mail::sent::Message>,
     sent: Option<Sent>,
+    /// For an inbox: the message, or else the sender's copy if that is in trouble.
+    arrivals: Vec<Arrival>,
     content: Option<Content>,
     /// Why there is no content.
     remark: String,
@@ -87,6 +88,7 @@ pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     asked: MessageRequest,
     Query(choice): Query<Choice>,
+    Query(place): Query<ListPlace>,
 ) -> Result<Response, Problem> {
     let reader = &asked.reader;
     let now = holdfast_cluster::now();
@@ -102,6 +104,15 @@ pub(super) async fn show(
         }
         _ => None,
     };
+    let is_only_sent = sent.as_ref().is_some_and(|it| !it.is_received);
+    let mut arrivals = match (&reader.visitor, rows.first()) {
+        (Some(visitor), Some(row)) if asked.inside.is_empty() => {
+            Arrival::read(&portal.cluster.view(), &portal.copies, visitor, row, now)?
+        }
+        _ => Vec::new(),
+    };
+    arrivals
+        .retain(|it| (sent.as_ref()).is_none_or(|sent| sent.is_received || sent.shows_copy(it)));
     let (mut deliveries, mut outgoing) = (Vec::new(), None);
     if let (Some(account), [(domain, rights)], Some(first)) =
         (&reader.account, &reader.rights[..], rows.first())
@@ -149,11 +160,8 @@ pub(super) async fn show(
     };
     let is_attached = !asked.inside.is_empty();
     render(&Page {
-        links: Links::new(
-            &asked,
-            &search_text(&choice.q),
-            sent.as_ref().is_some_and(|it| !it.is_received),
-        ),
+        links: Links::new(&asked, &place, is_only_sent || place.show == FROM_SENT),
+        arrivals,
         row,
         deliveries,
         outgoing,
@@ -179,13 +187,13 @@ impl Page {
 }
 
 impl Links {
-    fn new(asked: &MessageRequest, search: &str, is_sent: bool) -> Self {
+    fn new(asked: &MessageRequest, place: &ListPlace, is_sent: bool) -> Self {
         let inside = &asked.inside[..];
-        let list = |path: &str| asked.frame.link(with_parameter(path, "q", search));
-        let own = with_parameter(&asked.link("", inside), "q", search);
+        let list = |path: &str| asked.frame.link(place.link(path));
+        let own = place.link(&asked.link("", inside));
         let back = match inside.split_last() {
             Some((_, outside)) => (asked.link("", outside), "The enclosing message"),
-            None if is_sent => (list("/inbox/sent"), "Sent"),
+            None if is_sent && asked.frame.is_inbox => (list("/inbox/sent"), "Sent"),
             None if asked.frame.is_inbox => (list(&asked.list), "Inbox"),
             None => (list(&asked.list), "Mail"),
         };

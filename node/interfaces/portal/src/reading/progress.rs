@@ -24,10 +24,12 @@ pub(crate) struct Recipient {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     Delivered,
-    /// Queued for the company's own server. In an outage that is as it should be.
+    /// Queued for the company's own server, which has not deferred it. In an outage that is as it should be.
     WithColleague,
     Waiting,
     Late,
+    /// The refusal does not count yet, so the message is kept.
+    Refused,
     Failed,
 }
 
@@ -39,6 +41,7 @@ impl State {
             Self::Delivered => "Delivered",
             Self::Waiting => "Queued",
             Self::Late => "Late",
+            Self::Refused => "Refused",
             Self::Failed => "Failed",
         }
     }
@@ -69,17 +72,18 @@ impl Recipient {
         sent_at: Timestamp,
         now: Timestamp,
     ) -> Self {
+        let may_know_reply = reader != Reader::Sender || to.is_reply_for_sender();
         let state = match to.state {
             // A delivery may have left no record, but a failure is listed.
             None if to.reason == Reason::Unlisted => return Self::delivered(&to.address),
             Some(MailState::Delivered) => return Self::delivered(&to.address),
-            Some(MailState::Queued) if is_colleague => State::WithColleague,
+            Some(MailState::Queued) if is_colleague && !to.is_deferred() => State::WithColleague,
+            Some(MailState::Refused) if may_know_reply => State::Refused,
             state if state.is_none_or(|it| it.is_finished()) => State::Failed,
             _ if now.since(sent_at) >= SENT_LATE_AFTER => State::Late,
             _ => State::Waiting,
         };
-        let has_answer = state >= State::Waiting
-            && (!matches!(reader, Reader::Sender) || to.is_reply_for_sender());
+        let has_answer = state >= State::Waiting && may_know_reply;
         let says = to.says(reader, now);
         Self {
             state,
@@ -99,6 +103,16 @@ impl Recipient {
 /// The state of a whole message. `None`: the reader sees no recipient.
 pub(crate) fn worst(recipients: &[Recipient]) -> Option<State> {
     recipients.iter().map(|to| to.state).max()
+}
+
+/// The mark of a whole message. It does not say of all recipients what has happened to some.
+pub(crate) fn label(recipients: &[Recipient]) -> &'static str {
+    let is_partly = recipients.iter().any(|to| to.state < State::Refused);
+    match worst(recipients) {
+        Some(State::Failed) if is_partly => "Partly failed",
+        Some(State::Refused) if is_partly => "Partly refused",
+        state => state.map_or("", State::word),
+    }
 }
 
 /// The first addresses, on one line.

@@ -7,6 +7,7 @@ use holdfast_mail::MessageId;
 use holdfast_mail::typed::{bare, field_value, message_id_line};
 
 use super::words::{Text, Words, requires_display_name};
+use super::{MailRow, Rights};
 use crate::Error;
 
 /// The default describes every message.
@@ -16,13 +17,16 @@ pub struct MailDescription {
     /// The messages with the typed Message-ID. The ledger has no Message-IDs, so these come from the nodes' histories.
     identified: Arc<BTreeSet<MessageId>>,
     is_only_message_id: bool,
+    /// Never set for an operator, who searches all domains, and may have no right to see subjects.
+    reads_content: bool,
 }
 
 impl MailDescription {
     /// What a customer has typed. Without a word, it describes every message.
-    pub(super) fn of_customer(typed: &str) -> Self {
+    pub(super) fn of_customer(typed: &str, rights: &Rights) -> Self {
         Self {
             words: Words::new(typed),
+            reads_content: !rights.is_operator(),
             ..Self::default()
         }
     }
@@ -51,6 +55,7 @@ impl MailDescription {
             words,
             identified: Arc::new(identified),
             is_only_message_id: message_id_line(typed).is_some(),
+            reads_content: false,
         })
     }
 
@@ -75,6 +80,15 @@ impl MailDescription {
 
     pub(super) fn is_empty(&self) -> bool {
         self.words.is_empty()
+    }
+
+    pub(super) fn is_for_whole_header(&self) -> bool {
+        self.reads_content && !self.is_empty()
+    }
+
+    /// Whether the words may be in a part of the header that the row does not have.
+    pub(super) fn may_fit_whole_header(&self, row: &MailRow) -> bool {
+        self.is_for_whole_header() && row.may_have_longer_header()
     }
 
     pub(super) fn fits(&self, id: MessageId, text: impl FnOnce() -> Text) -> bool {

@@ -116,7 +116,8 @@ impl MailFilter {
             && self.fits_time_and_size(row.received_at, row.bytes)
             && address_fits(view, &self.from, &row.sender)?
             && self.has_recipient(view, row)?
-            && self.description.fits(row.id, || row.text())
+            && (self.description.fits(row.id, || row.text())
+                || self.description.may_fit_whole_header(row))
             && self.has_client(view, row)?)
     }
 

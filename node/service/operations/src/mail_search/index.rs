@@ -15,6 +15,7 @@ use holdfast_mail::{Domain, MessageId, Summary};
 use holdfast_system::turns::Turns;
 use parking_lot::Mutex;
 
+use super::whole_header::may_be_incomplete;
 use super::words::{Text, Words};
 
 /// A block ends with this many messages, or when [`BATCH_BYTES`] were read for it.
@@ -64,6 +65,8 @@ pub(super) struct Entry {
     text: Text,
     /// The sorted hashes of the mailboxes of a large envelope. Then `text` has none of its addresses.
     mailboxes: Option<Box<[u32]>>,
+    /// The content may have words that `text` lacks.
+    has_longer_header: bool,
 }
 
 impl Index {
@@ -266,6 +269,7 @@ impl Entry {
         Self {
             text: Text::new(summary, addresses),
             mailboxes,
+            has_longer_header: summary.is_some_and(may_be_incomplete),
         }
     }
 
@@ -278,7 +282,7 @@ impl Entry {
     }
 
     pub(super) fn may_have(&self, words: &Words) -> bool {
-        self.mailboxes.is_some() || words.are_in(&self.text)
+        self.mailboxes.is_some() || self.has_longer_header || words.are_in(&self.text)
     }
 
     fn bytes(&self) -> usize {

@@ -5,6 +5,7 @@
 //! | `row.rs`, `rights.rs` | one line of a list, and what a reader may see of it |
 //! | `filter.rs` | the conditions of a search |
 //! | `description.rs`, `words.rs` | the words or the Message-ID that a person types |
+//! | `whole_header.rs` | the part of a long header that the ledger does not store |
 //! | `pager.rs` | the pages of one domain's list, read by `oldest.rs` or `newest.rs` |
 //! | `walk.rs`, `hosts.rs` | the pages of all domains; the subdomains that belong to a selected domain |
 //! | `index.rs`, `candidates.rs` | shortcuts for a search of much mail |
@@ -34,6 +35,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod walk;
+mod whole_header;
 pub mod words;
 
 use std::collections::BTreeMap;
@@ -52,6 +54,7 @@ pub use rights::Rights;
 pub use row::{MailRow, RowRecipient, Stage};
 pub use tally::{Tally, domains_with_missed_mail, tally};
 pub use walk::Walk;
+pub use whole_header::whole_header;
 
 /// Rows that are read at a time.
 const BATCH_ROWS: usize = 256;
@@ -95,10 +98,11 @@ impl Search {
         Self::new(Rights::operator(), MailFilter::default())
     }
 
-    /// Each typed word must be in From, To, Subject or an address of the row.
+    /// Each typed word must be in From, To, Cc, Subject or an address of the row. Read such a search with
+    /// [`Self::page`]: only that compares a long header, and elsewhere a row with such a header always matches.
     #[must_use]
     pub fn with_words(mut self, typed: &str) -> Self {
-        self.filter.description = MailDescription::of_customer(typed);
+        self.filter.description = MailDescription::of_customer(typed, &self.rights);
         self
     }
 
@@ -183,9 +187,10 @@ impl Search {
 
     /// Every row passes here: the rights first, and then the conditions.
     fn admit(&self, view: &dyn KvRead, row: MailRow) -> Result<Option<MailRow>, KvError> {
-        match self.rights.apply(view, row)? {
-            Some(row) if self.filter.fits(view, &row)? => Ok(Some(row)),
-            _ => Ok(None),
-        }
+        let Some(mut row) = self.rights.apply(view, row)? else {
+            return Ok(None);
+        };
+        self.restore_to(view, &mut row)?;
+        Ok(self.filter.fits(view, &row)?.then_some(row))
     }
 }

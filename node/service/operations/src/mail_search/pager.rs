@@ -1,5 +1,6 @@
 //! The pages of one domain's list, each within the time and the memory of a request.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -34,6 +35,8 @@ pub struct MailPage {
     pub rows: Vec<MailRow>,
     /// The next page begins behind this position. `None`: this is the last page. Others may be short or empty too.
     pub next: Option<Seq>,
+    /// The messages that may have the words too, because the rest of their long headers cannot be read now.
+    pub unsearched: BTreeSet<MessageId>,
     /// The rows that were compared with the search.
     pub(super) looked_at: usize,
 }
@@ -48,8 +51,21 @@ impl Search {
         behind: Option<Seq>,
         limit: usize,
     ) -> BoxFuture<'a, Result<MailPage, KvError>> {
+        let until = Instant::now() + TIME_MAX;
+        self.page_until(cluster, domain, order, behind, limit, until)
+    }
+
+    /// Like [`Self::page`], but begins no further batch of rows after `until`.
+    pub fn page_until<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        domain: &'a Domain,
+        order: Order,
+        behind: Option<Seq>,
+        limit: usize,
+        until: Instant,
+    ) -> BoxFuture<'a, Result<MailPage, KvError>> {
         Box::pin(async move {
-            let until = Instant::now() + TIME_MAX;
             let index = cluster.cache::<Index>();
             let mut page = MailPage {
                 next: behind,
@@ -75,7 +91,7 @@ impl Search {
         })
     }
 
-    /// Adds the rows that still have the words when their summaries are read.
+    /// Adds the rows that still have the words when their headers are read.
     async fn add(
         &self,
         cluster: &Cluster,
@@ -93,8 +109,10 @@ impl Search {
             }
             page.next = Some(row.seq);
             row.read_summary(cluster, until).await?;
-            if self.filter.description.fits(row.id, || row.text()) {
-                page.rows.push(row);
+            match self.has_words(cluster, &row).await? {
+                Some(true) => page.rows.push(row),
+                Some(false) => {}
+                None => page.unsearched.extend([row.id]),
             }
         }
         page.next = part.next;

@@ -96,6 +96,16 @@ impl Rights {
         }
     }
 
+    /// Whether the reader can read To and Cc in the content. They may name other customers' people, so no other reader
+    /// searches more of them than a row has.
+    pub fn reads_to_and_cc(&self) -> bool {
+        match &self.0 {
+            Reader::Operator { .. } => false,
+            Reader::Account { own_senders, .. } => own_senders.is_none(),
+            Reader::Inbox { .. } => true,
+        }
+    }
+
     /// The recipients of a message in all domains that the reader may follow, by index. `None`: all.
     pub(crate) fn visible_recipients(
         &self,
@@ -151,6 +161,10 @@ impl Rights {
             && writer.eq_ignore_ascii_case(&format!("{}@{}", inbox.name, domain.own_name()))
     }
 
+    pub(super) fn is_operator(&self) -> bool {
+        matches!(self.0, Reader::Operator { .. })
+    }
+
     pub(super) fn only_inbox(&self) -> Option<&Inbox> {
         match &self.0 {
             Reader::Inbox { inbox, .. } => Some(inbox),
@@ -175,7 +189,7 @@ impl Rights {
     }
 
     /// Removes from the row what the reader may not see. `None`: that is the whole row.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &self,
         view: &dyn KvRead,
         mut row: MailRow,

@@ -3,10 +3,11 @@
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, QueueEntry, QueuedDsn};
 use holdfast_ledger::{Content, Ended, Finished, KvError, Policy, Seq, Silence, State};
-use holdfast_mail::{BodyRef, Domain, Envelope, MessageId, Summary, Timestamp};
+use holdfast_mail::{Domain, Envelope, MessageId, Summary, Timestamp};
 use holdfast_message::Summarizer;
 use tokio::time::{Instant, timeout_at};
 
+use super::whole_header::read_beginning;
 use super::words::Text;
 
 /// Takes the place of a hidden address, so that the buttons of a list still reach the recipient.
@@ -226,10 +227,11 @@ impl MailRow {
         }
         let envelope = query::envelope(&cluster.view(), self.id)?.filter(|_| self.has_content());
         let read = match envelope {
-            Some(envelope) => timeout_at(until, summarize(cluster, envelope.body)).await,
+            Some(envelope) => timeout_at(until, read_beginning(cluster, envelope.body)).await,
             None => Ok(None),
         };
-        self.summary = Some(Box::new(read.ok().flatten().unwrap_or_default()));
+        let summary = read.ok().flatten().map(Summarizer::finish);
+        self.summary = Some(Box::new(summary.unwrap_or_default()));
         Ok(())
     }
 
@@ -245,7 +247,11 @@ impl MailRow {
     }
 
     pub(super) fn text(&self) -> Text {
-        Text::new(self.summary.as_deref(), self.addresses()).with_sender(&self.sender)
+        self.text_with(self.summary.as_deref())
+    }
+
+    pub(super) fn text_with(&self, header: Option<&Summary>) -> Text {
+        Text::new(header, self.addresses()).with_sender(&self.sender)
     }
 
     /// The part of the row's size in memory that a sender can make large.
@@ -253,12 +259,4 @@ impl MailRow {
         let addresses = self.addresses().map(str::len);
         addresses.chain(self.fates().map(|to| to.reply.len())).sum()
     }
-}
-
-/// The first piece of a message has its whole header, unless that is absurdly long.
-async fn summarize(cluster: &Cluster, body: BodyRef) -> Option<Summary> {
-    let mut reader = cluster.bodies().read(&body).await.ok()?;
-    let mut summarizer = Summarizer::default();
-    summarizer.read(&reader.next().await.ok()??);
-    Some(summarizer.finish())
 }

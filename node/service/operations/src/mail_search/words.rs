@@ -22,7 +22,7 @@ pub struct Words {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Field {
     From,
-    /// To, Cc, or a recipient of the envelope. Finished mail has only the envelope.
+    /// To, Cc, or a recipient of the envelope. Finished mail without content has only the envelope.
     To,
     Subject,
 }
@@ -159,9 +159,9 @@ impl Words {
         self.field.is_none_or(|field| field == Field::Subject)
     }
 
-    /// The words that are not in From, To or Subject. A decoder can look for them in the content.
-    pub fn missing_in(&self, summary: &Summary) -> Vec<String> {
-        let header = lines(summary.texts());
+    /// The words that are neither in the summary nor in the addresses. A decoder can look for them in the content.
+    pub fn missing_in(&self, summary: &Summary, addresses: &[&str]) -> Vec<String> {
+        let header = lines(summary.texts().into_iter().chain(addresses.iter().copied()));
         let missing = self.words.iter().filter(|word| !word.is_in(&header));
         missing.map(|word| word.text.clone()).collect()
     }
@@ -239,7 +239,10 @@ mod tests {
         };
         let text =
             Text::new(Some(&summary), ["boss@example.org"]).with_sender("bounce@mailer.example");
-        assert_eq!(Words::new("Fahre M\u{e4}rz").missing_in(&summary), ["marz"]);
+        assert_eq!(
+            Words::new("Fahre M\u{e4}rz boss@").missing_in(&summary, &["boss@example.org"]),
+            ["marz"]
+        );
         for (typed, is_found) in [
             ("F\u{c4}HRE riverside", true),
             ("\"Lee, Kim\" <kim@example.org>", true),

@@ -67,6 +67,15 @@ pub fn why_queued(
     })
 }
 
+/// What keeps all queued mail of a domain from being delivered, such as a pause or an outage.
+pub fn why_all_mail_waits(
+    view: &dyn KvRead,
+    domain: &Domain,
+    now: Timestamp,
+) -> Result<Option<Reason>, KvError> {
+    Ok(obstacle(view, domain, now)?.map(|(reason, _)| reason))
+}
+
 impl MailRow {
     /// Why each recipient of the row is in its state. Only [`locate`] returns the recipient of a notification.
     pub fn whereabouts(

@@ -15,6 +15,8 @@ pub enum Reader {
     Operator,
     /// The customer who has the recipient's domain.
     Customer,
+    /// A person in that domain, who has the message in an inbox or has sent it to a colleague.
+    Employee,
     /// A customer who has sent the message to another domain. It does not learn what another customer does with mail.
     Sender,
 }
@@ -88,10 +90,11 @@ impl Recipient {
         let mut warning = String::new();
         if reader != Reader::Sender {
             next.extend([wording.notification(), wording.copy()]);
-            if let Some(why) = self.schedule.silence.filter(|why| why.is_unexpected()) {
-                warning =
-                    format!("If it is not delivered, the sender will not be notified: {why}.");
-            }
+        }
+        if matches!(reader, Reader::Operator | Reader::Customer)
+            && let Some(why) = self.schedule.silence.filter(|why| why.is_unexpected())
+        {
+            warning = format!("If it is not delivered, the sender will not be notified: {why}.");
         }
         Says {
             next: Vec::from_iter(next.into_iter().flatten()).join(" "),
@@ -102,9 +105,18 @@ impl Recipient {
 }
 
 impl Wording<'_> {
-    /// All that a sender learns, where the reason is the business of the recipient's domain.
+    /// All that a sender learns, where the reason is the business of the recipient's domain. An employee does not
+    /// learn that an administrator has stopped a message.
     fn discreet_sentence(&self) -> Option<Says> {
         match self.to.reason {
+            Reason::Discarded if self.reader == Reader::Employee => {
+                Some(Says::only("Not delivered"))
+            }
+            Reason::OnHold | Reason::Damaged | Reason::Deleted { .. }
+                if self.reader == Reader::Employee =>
+            {
+                Some(Says::only("Not delivered yet"))
+            }
             _ if self.reader != Reader::Sender => None,
             Reason::Discarded | Reason::Failed(Cause::ByHand, _) => {
                 Some(Says::only("Not delivered"))
@@ -223,7 +235,7 @@ impl Wording<'_> {
             }
             Reason::Deferred(_) if schedule.awaits_other_node => match self.reader {
                 Reader::Operator => "Another node tries next.".to_owned(),
-                Reader::Customer | Reader::Sender => {
+                Reader::Customer | Reader::Employee | Reader::Sender => {
                     "Another of our servers tries next.".to_owned()
                 }
             },
@@ -274,6 +286,13 @@ impl Wording<'_> {
 
     fn copy(&self) -> Option<String> {
         Some(match self.to.content? {
+            Content::Kept { until } if self.reader == Reader::Employee => {
+                if self.to.reason == Reason::Delivered {
+                    return None;
+                }
+                let time = self.until(until);
+                format!("For {time}, your administrator can have it delivered again.")
+            }
             Content::Kept { until } => {
                 format!("It can be delivered again for {}.", self.until(until))
             }
@@ -304,6 +323,7 @@ impl Wording<'_> {
             _ if self.to.is_external || is_from_history => "the receiving server",
             Reader::Operator => "the customer's server",
             Reader::Customer => "your server",
+            Reader::Employee => "your company\u{2019}s server",
         }
     }
 

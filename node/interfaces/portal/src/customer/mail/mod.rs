@@ -1,8 +1,9 @@
 //! The tab "Mail": a list for each state and one for all states, the newest message first. `line.rs` has the words of a
-//! row, and `actions.rs` the buttons. `sent.rs` lists the mail that the company has sent.
+//! row, and `actions.rs` the buttons. `sent.rs` lists the mail that the company has sent. `paging.rs` links the pages.
 
 pub(crate) mod actions;
 mod line;
+mod paging;
 pub(crate) mod sent;
 
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use holdfast_ledger::query::DomainRecord;
-use holdfast_ledger::{KvError, KvRead, Policy, Seq, query};
+use holdfast_ledger::{KvError, KvRead, Policy, query};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::mail_action::by_customer;
 use holdfast_operations::mail_search::rejected::{self, Rejections};
@@ -30,6 +31,7 @@ use crate::web::{Reservation, filters};
 use crate::{Portal, domain_status};
 use actions::{Button, LastAction};
 pub(crate) use line::{Delivery, Line, Note};
+pub(crate) use paging::{ListPlace, Paging};
 
 /// Messages on a page.
 pub(crate) const PAGE: usize = 50;
@@ -45,13 +47,6 @@ pub(crate) struct Parameters {
     state: String,
     missed: String,
     q: String,
-    before: Option<u64>,
-    /// The last action, the number of messages that it changed, and their ids if it can be undone.
-    done: String,
-    n: u64,
-    ids: String,
-    /// The messages that the last action skipped, because their content is gone.
-    gone: u64,
 }
 
 /// The list that a page shows, and that its forms lead back to.
@@ -145,8 +140,11 @@ struct Page {
     common_cause: Option<String>,
     /// At least one row has a checkbox.
     has_choice: bool,
-    /// The position of the next page.
-    next: Option<u64>,
+    place: ListPlace,
+    paging: Paging,
+    /// The messages that the search could not compare in full.
+    unsearched: u64,
+    reads_to_and_cc: bool,
     /// `None`: the page is no search of all mail.
     rejected: Option<Rejections>,
     last: Option<LastAction>,
@@ -154,6 +152,11 @@ struct Page {
 }
 
 impl Page {
+    fn link(&self, row: &MailRow) -> String {
+        let path = format!("/d/{}/mail/{}", self.frame.domain, row.id);
+        self.place.link(&path)
+    }
+
     fn has_rejected(&self) -> bool {
         self.rejected
             .as_ref()
@@ -179,6 +182,7 @@ pub(crate) async fn list(
     Path(name): Path<String>,
     memory: Reservation,
     Query(parameters): Query<Parameters>,
+    Query(place): Query<ListPlace>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let list = List::parse(&parameters.state, &parameters.missed, &parameters.q)?;
@@ -186,13 +190,14 @@ pub(crate) async fn list(
     let account = &who.session.account;
     let rights = Rights::account(&portal.cluster.view(), domain, account)?;
     let viewer = sent::Viewer::new(&rights, &portal.copies, domain, account);
+    let reads_to_and_cc = rights.reads_to_and_cc();
     let search = if list.is_all {
         Search::all(rights)
     } else {
         Search::new(rights, list.filter())
     };
     let search = search.with_words(&list.search);
-    let before = parameters.before.map(Seq);
+    let before = place.before();
     let page = search
         .page(&portal.cluster, domain, Order::NewestFirst, before, PAGE)
         .await?;
@@ -210,7 +215,7 @@ pub(crate) async fn list(
         .cluster
         .read_long(move |view| explain(view, &copies, &viewer, rows));
     let (rows, common_cause) = read.await?;
-    let rejected = if list.is_all && parameters.before.is_none() {
+    let rejected = if list.is_all && before.is_none() {
         search_rejected(&portal, memory.customer(), &record, &list.search).await
     } else {
         None
@@ -225,12 +230,15 @@ pub(crate) async fn list(
             by_customer::may_purge(&portal.cluster, domain)?,
         ),
         has_choice: rows.iter().any(|(row, _)| list.can_select(row)),
+        paging: place.paging(&format!("/d/{domain}/mail"), page.next, rows.is_empty()),
         rows,
         // The list of missed mail names its cause in `about`.
         common_cause: common_cause.filter(|_| !list.only_missed),
-        next: page.next.map(|seq| seq.0),
+        place,
+        unsearched: page.unsearched.len() as u64,
+        reads_to_and_cc,
         rejected,
-        last: LastAction::from_parameters(&parameters),
+        last: LastAction::current(),
         list,
     })
 }

@@ -7,22 +7,25 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
+use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::query::{self, SENT_LISTED_FOR, SentMail};
 use holdfast_ledger::{Ended, KvError, KvRead, Metered, Seq};
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::{Address, Domain, Summary, Timestamp};
-use holdfast_message::shown;
-use holdfast_operations::mail_search::Rights;
+use holdfast_message::{Summarizer, shown};
 use holdfast_operations::mail_search::words::{Text, Words};
+use holdfast_operations::mail_search::{Rights, whole_header};
 use holdfast_operations::whereabouts::{self, Reader, common_cause};
+use tokio::time::Instant;
 
 use super::line::Note;
-use super::{PAGE, search_text};
+use super::{ListPlace, PAGE, Paging, search_text};
 use crate::Portal;
 use crate::customer::session::SignedIn;
 use crate::domain_status::copies::Copies;
 use crate::page::{Frame, Problem, render, with_parameter};
+use crate::reading::HEADERS_TIME_MAX;
 use crate::reading::progress::{self, Recipient, State as Progress};
 use crate::web::filters;
 
@@ -52,7 +55,6 @@ enum Filter {
 pub(crate) struct SentQuery {
     show: Filter,
     q: String,
-    before: Option<u64>,
 }
 
 /// An account that looks at a domain's sent mail.
@@ -83,13 +85,25 @@ struct ListPage {
     listed_for: Duration,
     may_read: bool,
     messages: Vec<Message>,
-    next: Option<u64>,
+    place: ListPlace,
+    paging: Paging,
+    /// The messages that the search could not compare in full.
+    unsearched: u64,
+}
+
+/// One page of a list, as the ledger has it.
+#[derive(Default)]
+struct Candidates {
+    /// A message has its row here if the search's words can only be in the rest of its long subject.
+    messages: Vec<(Message, Option<SentMail>)>,
+    next: Option<Seq>,
 }
 
 #[derive(Template)]
 #[template(path = "customer/mail/sent.html")]
 struct MessagePage {
     frame: Frame,
+    list: String,
     sent: Message,
     may_read: bool,
 }
@@ -99,24 +113,29 @@ pub(crate) async fn list(
     who: SignedIn,
     Path(name): Path<String>,
     Query(mut parameters): Query<SentQuery>,
+    Query(place): Query<ListPlace>,
 ) -> Result<Response, Problem> {
     let domain = who.domain(&portal, &name)?.name;
     parameters.q = search_text(&parameters.q);
     let account = &who.session.account;
     let rights = Rights::account(&portal.cluster.view(), &domain, account)?;
     let viewer = Viewer::new(&rights, &portal.copies, &domain, account);
-    let (wanted, now) = (parameters.clone(), holdfast_cluster::now());
+    let (wanted, before, now) = (parameters.clone(), place.before(), holdfast_cluster::now());
     let read = portal
         .cluster
-        .read_long(move |view| viewer.page(view, &wanted, now));
-    let (messages, next) = read.await?;
+        .read_long(move |view| viewer.page(view, &wanted, before, now));
+    let found = read.await?;
+    let next = found.next;
+    let (messages, unsearched) = (found.confirm(&portal.cluster, &parameters.q)).await?;
     render(&ListPage {
         frame: Frame::new(&who, domain.as_str(), "mail"),
         parameters,
         listed_for: SENT_LISTED_FOR,
         may_read: rights.shows_blind_copies(),
+        paging: place.paging(&format!("/d/{domain}/sent"), next, messages.is_empty()),
         messages,
-        next,
+        place,
+        unsearched,
     })
 }
 
@@ -124,6 +143,7 @@ pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path((name, position)): Path<(String, String)>,
+    Query(place): Query<ListPlace>,
 ) -> Result<Response, Problem> {
     let domain = who.domain(&portal, &name)?.name;
     let seq = Seq(position.parse().map_err(|_| Problem::NotFound)?);
@@ -134,6 +154,7 @@ pub(crate) async fn show(
     let sent = viewer.at(&view, seq, holdfast_cluster::now())?;
     render(&MessagePage {
         frame: Frame::new(&who, domain.as_str(), "mail"),
+        list: place.link(&format!("/d/{domain}/sent")),
         sent: sent.ok_or(Problem::NotFound)?,
         may_read: rights.shows_blind_copies(),
     })
@@ -180,41 +201,47 @@ impl Viewer {
         Ok(Some(mail))
     }
 
-    /// The newest messages that are asked for, and the position of the next page.
+    /// The newest messages that are asked for.
     fn page(
         &self,
         view: &dyn KvRead,
         parameters: &SentQuery,
+        before: Option<Seq>,
         now: Timestamp,
-    ) -> Result<(Vec<Message>, Option<u64>), KvError> {
+    ) -> Result<Candidates, KvError> {
         let view = Metered::new(view);
         let words = Words::new(&parameters.q);
-        let mut before = Seq(parameters.before.unwrap_or(u64::MAX));
-        let mut found = Vec::new();
+        let mut before = before.unwrap_or(Seq(u64::MAX));
+        let mut found = Candidates::default();
         let mut recipients = 0;
         loop {
             let positions = query::sent_positions(&view, &self.domain, before, POSITIONS_AT_ONCE)?;
             if positions.is_empty() {
-                return Ok((found, None));
+                return Ok(found);
             }
             for seq in positions {
-                if found.len() == PAGE
+                if found.messages.len() == PAGE
                     || recipients >= RECIPIENTS_MAX
                     || view.bytes() >= READ_BYTES_MAX
                 {
-                    return Ok((found, Some(before.0)));
+                    found.next = Some(before);
+                    return Ok(found);
                 }
                 before = seq;
                 let Some(mail) = self.visible(&view, seq)? else {
                     continue;
                 };
-                if !has_words(&mail, &words) || !parameters.show.may_have(&view, &mail, &words)? {
+                let is_match = has_words(&mail, &mail.subject, &words);
+                if !(is_match || has_longer_subject(&view, &mail)?)
+                    || !parameters.show.may_have(&view, &mail, &words)?
+                {
                     continue;
                 }
+                let unconfirmed = (!is_match).then(|| mail.clone());
                 let message = self.message(&view, mail, now)?;
                 if parameters.show.has(&message) {
                     recipients += message.recipients.len();
-                    found.push(message);
+                    found.messages.push((message, unconfirmed));
                 }
             }
         }
@@ -299,13 +326,44 @@ impl Viewer {
     }
 }
 
-fn has_words(mail: &SentMail, words: &Words) -> bool {
+impl Candidates {
+    /// The messages that have the typed words, and the number of those whose subjects cannot be read in time.
+    async fn confirm(self, cluster: &Cluster, typed: &str) -> Result<(Vec<Message>, u64), KvError> {
+        let (words, until) = (Words::new(typed), Instant::now() + HEADERS_TIME_MAX);
+        let (mut messages, mut unsearched) = (Vec::new(), 0);
+        for (message, unconfirmed) in self.messages {
+            match unconfirmed {
+                None => messages.push(message),
+                Some(_) if Instant::now() >= until => unsearched += 1,
+                Some(mail) => match whole_header(cluster, mail.message).await? {
+                    Some(whole) if has_words(&mail, &whole.subject, &words) => {
+                        messages.push(message)
+                    }
+                    Some(_) => {}
+                    None => unsearched += 1,
+                },
+            }
+        }
+        Ok((messages, unsearched))
+    }
+}
+
+/// Whether the content is still kept, and may have more of the subject than the list has.
+fn has_longer_subject(view: &dyn KvRead, mail: &SentMail) -> Result<bool, KvError> {
+    let listed = Summary {
+        subject: mail.subject.clone(),
+        ..Summary::default()
+    };
+    Ok(Summarizer::may_have_cut(&listed) && query::envelope_texts(view, mail.message)?.is_some())
+}
+
+fn has_words(mail: &SentMail, subject: &str, words: &Words) -> bool {
     if words.is_empty() {
         return true;
     }
     let summary = Summary {
         from_address: mail.reverse_path.clone(),
-        subject: mail.subject.clone(),
+        subject: subject.to_owned(),
         ..Summary::default()
     };
     let addresses = mail.recipients.iter().map(|(_, to)| to.as_str());
@@ -336,7 +394,7 @@ impl Filter {
         let mut states = message.recipients.iter().map(|to| to.state);
         match self {
             Self::All | Self::Service => true,
-            Self::Waiting => states.any(|it| matches!(it, Progress::Waiting | Progress::Late)),
+            Self::Waiting => states.any(|it| (Progress::Waiting..Progress::Failed).contains(&it)),
             Self::Failed => states.any(|it| it == Progress::Failed),
         }
     }
@@ -345,6 +403,10 @@ impl Filter {
 impl Message {
     fn state(&self) -> Option<Progress> {
         progress::worst(&self.recipients)
+    }
+
+    fn label(&self) -> &'static str {
+        progress::label(&self.recipients)
     }
 
     fn to(&self) -> String {
@@ -380,6 +442,11 @@ impl Message {
 }
 
 impl ListPage {
+    fn link(&self, message: &Message) -> String {
+        let path = format!("/d/{}/sent/{}", self.frame.domain, message.position);
+        self.place.link(&path)
+    }
+
     /// Title, link, and whether the tab is open.
     fn tabs(&self) -> impl Iterator<Item = (&'static str, String, bool)> {
         let tabs = [
