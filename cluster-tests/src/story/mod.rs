@@ -49,7 +49,7 @@ pub use secure::Secure;
 pub(crate) use tab::Tab;
 pub use tour::Tour;
 pub(crate) use web::{MULTIPART, around_file};
-pub use web::{OpenPage, Reply, Web};
+pub use web::{OpenPage, Reply, Web, unescaped};
 pub use zone::Zone;
 
 use std::process::Command;

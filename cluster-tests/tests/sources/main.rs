@@ -22,7 +22,10 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ),
     (
         "task_local",
-        &["node/interfaces/portal/src/page/brand.rs"],
+        &[
+            "node/interfaces/portal/src/page/brand.rs",
+            "node/interfaces/portal/src/web/outcome/mod.rs",
+        ],
         "a person is an argument",
     ),
     (

@@ -4,6 +4,7 @@
 mod barriers;
 mod customer;
 mod delivery;
+mod forms;
 mod manual;
 mod operator;
 mod people;

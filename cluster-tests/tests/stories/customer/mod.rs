@@ -1,6 +1,7 @@
 //! What a domain's administrator sees and does.
 
 mod dns_help;
+mod failing_nodes;
 mod finished_mail;
 mod first_run;
 mod forgot_password;

@@ -69,7 +69,7 @@ use crate::web::cost::Meter;
 use crate::web::{CONNECTIONS_MAX, Client, Problem, Routes, Site, Spool, with_headers};
 use api::failure;
 use costs::{LOGO, PUBLIC};
-use customer::account::sign_in;
+use customer::account::{sign_in, sign_out};
 use customer::session;
 use domain_status::cache::Cache;
 use domain_status::copies::Copies;
@@ -270,6 +270,18 @@ fn router(portal: Arc<Portal>, spool: Spool) -> Router {
         .with_state(portal)
 }
 
+/// The files of the error page, and all that a sign-out needs.
+const ALWAYS_SERVED: [&str; 8] = [
+    "/style.css",
+    "/brand.css",
+    "/logo",
+    "/live.js",
+    sign_out::PATH,
+    sign_out::NEXT_PATH,
+    inbox::sign_out::PATH,
+    inbox::sign_out::NEXT_PATH,
+];
+
 /// Answers 503 and closes the connection while the node stops, is drained or is behind, so that the client reconnects
 /// to another node. This runs before any session or token is checked.
 async fn refuse_if_unavailable(
@@ -285,8 +297,7 @@ async fn refuse_if_unavailable(
             Problem::Unable(why.to_owned())
         }),
     };
-    let is_public = ["/style.css", "/brand.css", "/logo"].contains(&path);
-    let Some(problem) = problem.filter(|_| !is_public) else {
+    let Some(problem) = problem.filter(|_| !ALWAYS_SERVED.contains(&path)) else {
         return next.run(request).await;
     };
     let mut response = if path.starts_with("/api/") {

@@ -34,6 +34,9 @@ const SCRIPT: &str = concat!(
     include_str!("../inbox/drafts.js")
 );
 
+const MESSAGE_NOT_SHOWN: &str = "This inbox does not show this message now. It may be no longer kept, or your \
+                                 administrator may have put it on hold. Mail on hold returns when it is released.";
+
 /// The header, navigation and footer around a page.
 #[derive(Default)]
 pub(super) struct Frame {
@@ -187,7 +190,11 @@ fn of_problem_at(problem: Problem, path: &str, is_of_form: bool, has_cookie: boo
             Problem::Unable(_) => "Not possible now",
             _ => "That did not work",
         },
-        text: problem.text(),
+        text: match problem {
+            // The sentence is the same for every id, so it reveals nothing about another inbox.
+            Problem::NotFound if path.starts_with("/inbox/mail/") => MESSAGE_NOT_SHOWN.to_owned(),
+            _ => problem.text(),
+        },
     };
     match html(&page) {
         Ok(text) => with_retry((problem.status(), Html(text)).into_response()),

@@ -40,8 +40,8 @@ const _: () = assert!(
 /// recipients. An answer says whether the primary knew the original client.
 pub const EXPLICIT_CHOICES: u32 = 11;
 
-/// The record of a zone has its first MX hosts, its MTA-STS policy and a denial of relaying. A domain that has moved
-/// keeps its mail (`customers/zone/moved.rs`), and a feed reports a domain that it skips.
+/// The record of a zone has its first MX hosts, its lesser faults, its MTA-STS policy and a denial of relaying. A domain
+/// that has moved keeps its mail (`customers/zone/moved.rs`), and a feed reports a domain that it skips.
 pub const ZONE_FACTS: u32 = 11;
 
 /// A domain's first primary counts as a change of the primary.

@@ -23,7 +23,7 @@ use crate::notice::{Announcement, Event, EventKind, Target, TargetKind};
 use crate::{
     AttemptResult, AttemptStatus, Brand, ClientInfo, Disposal, Filter, Member, Observation,
     OperatorToken, Origin, PickupAcl, PlanChange, PolicyChange, Primary, ReportFate, ReportOutcome,
-    Role, Route, RouteTls, SenderCheck, Seq, Source, State, Terms, Zone, ZoneCheck,
+    Role, Route, RouteTls, SenderCheck, Seq, ServerPlace, Source, State, Terms, Zone, ZoneCheck,
 };
 
 // `i32` is left out on purpose: prost stores enums in it, and those need `of_enum`.
@@ -104,7 +104,7 @@ fields! {
     ZoneCheck { Self: PREVIOUS(domain, members, zone = zone.as_ref().map_or(PREVIOUS, Zone::needs)); }
     Zone {
         Self: PREVIOUS(nodes, fault, fix, first_primary, moved_to), ZONE_FACTS(first_mx, sts_hosts, sts_until_ms,
-            relay_denial, denied_by);
+            relay_denial, denied_by, server_place = of_enum::<ServerPlace>(*server_place), host_fault, host_fix);
     }
     Announcement { Self: PREVIOUS(domain, version, raised, events); }
     Event {
@@ -136,6 +136,7 @@ variants! {
     SenderCheck: PREVIOUS(Mark, Off, Refuse);
     Filter: PREVIOUS(Off, Mark, Refuse);
     Role: PREVIOUS(Viewer, Operator, Admin);
+    ServerPlace: PREVIOUS(Unspecified), ZONE_FACTS(BeforeNodes, NotBeforeNodes, Missing);
     DrillKind: PREVIOUS(Unspecified, LeaderLoss, NodeLoss, RegionLoss, Partition, PrimaryOutage, DiskFull,
         NodeBlocked);
     DrillVerdict: PREVIOUS(Unspecified, Passed, Failed, Stopped, Unknown);
