@@ -29,6 +29,7 @@ pub(super) fn are_sent_once_and_never_lost(sandbox: &mut Sandbox, joe: &Page<'_>
     each_draft_has_its_own_place_and_knows_that_it_was_sent(&site, joe);
     a_lost_answer_makes_no_duplicate_and_drops_no_change(&site, &portal(sandbox, "n1"), joe);
     a_reply_outlives_its_original(sandbox, &site, joe);
+    signing_out_closes_the_draft_in_another_tab(sandbox, &site, joe);
     send_answers_soon_when_the_other_nodes_freeze(sandbox);
 
     let for_vera = || Vec::from_iter(world.received().into_iter().filter(|it| it.to == [VERA]));
@@ -75,13 +76,24 @@ fn write(site: &str, page: &Page<'_>, subject: &str) -> String {
 
 fn each_draft_has_its_own_place_and_knows_that_it_was_sent(site: &str, joe: &Page<'_>) {
     let letter = write(site, joe, "Long letter");
+    joe.fill("textarea[name=text]", "Dear Vera,\nthank you.");
     write(site, joe, "Quick");
     joe.press("Send");
     loaded(joe, "Not sent yet: Long letter");
-    assert!(!joe.read("[data-drafts]").contains("Quick"));
+    let listed = joe.read("[data-drafts]");
+    assert!(!listed.contains("Quick"));
+    assert!(
+        listed.contains(VERA) && listed.contains("Dear Vera,"),
+        "{listed}"
+    );
     joe.run("history.back()");
     loaded(joe, "This message was already sent");
-    assert_eq!(joe.read(".go button"), SEND_AS_NEW);
+    let shown = joe.read("form.write");
+    assert!(
+        !shown.contains("Subject") && !shown.contains(SEND_AS_NEW),
+        "{shown}"
+    );
+    look(joe, "inbox-draft-back");
     open(joe, &letter, "This is your unsent draft");
     assert_eq!(typed(joe, "subject"), "Long letter");
 
@@ -155,6 +167,30 @@ fn a_reply_outlives_its_original(sandbox: &Sandbox, site: &str, joe: &Page<'_>) 
     look(joe, "inbox-draft-without-original");
     joe.press("Send");
     joe.expect("Your message is on its way");
+}
+
+/// Kim uses the browser in which Joe stays signed in.
+fn signing_out_closes_the_draft_in_another_tab(sandbox: &Sandbox, site: &str, page: &Page<'_>) {
+    let admin = web(sandbox, "n3").sign_in(NAME, PASSWORD);
+    let entrance = format!("{site}/inbox/enter?address=kim@example.test");
+    open(page, &entrance, "Open your inbox");
+    page.fill("input[name=code]", &new_code(&admin, "kim"));
+    page.press("Open my inbox");
+    page.expect("Your sign-in link is valid");
+    let form = format!("{site}/inbox/write?as=kim@example.test");
+    open(page, &form, "New message");
+    page.fill("input[name=subject]", "Private");
+    page.run(
+        "const tab = window.open('/inbox/leave?as=kim@example.test', 'second');
+        const timer = setInterval(() => {
+            const button = tab.document.querySelector('main button.danger');
+            if (button) { clearInterval(timer); button.click(); }
+        }, 100)",
+    );
+    loaded(page, "Open your inbox");
+    let stored = page.run("return localStorage.getItem('drafts of kim@example.test')");
+    assert!(stored.is_null(), "{stored}");
+    page.run("window.open('', 'second').close()");
 }
 
 fn send_answers_soon_when_the_other_nodes_freeze(sandbox: &mut Sandbox) {

@@ -37,13 +37,22 @@ async function wasSent(writer, nonce) {
   return parsed(page).querySelector("#already-sent") !== null;
 }
 
+// Tells drafts with the same subject apart. A draft of release 0.6.0 has no time.
+function draftDetails({ to, savedAt, text }) {
+  const start = text?.trim().split("\n", 1)[0].replace(/^(.{60}).+/u, "$1…");
+  const parts = [to && `To ${to}`, savedAt && TIME_STYLES.minute(timeParts(new Date(savedAt))), start];
+  return element("span", { class: "hint" }, parts.filter(Boolean).join(" · "));
+}
+
 // A draft that the node calls sent is not deleted unasked, because the sent version may be an earlier one.
-async function offerDraft(place, writer, [url, { nonce, subject, isPosted, wasPosted }]) {
+async function offerDraft(place, writer, [url, draft]) {
+  const { nonce, subject, isPosted, wasPosted } = draft;
   const says = (state) => `${state}: ${subject || "(no subject)"}`;
-  const words = element("p", {}, says(isPosted ? "Sending was not confirmed" : "Not sent yet"));
+  const words = element("span", {}, says(isPosted ? "Sending was not confirmed" : "Not sent yet"));
   const link = element("a", { href: draftUrl(url, nonce, writer) }, "Continue writing");
   const discard = () => { drafts.discard(writer, nonce); notice.remove(); };
-  const notice = element("div", { class: "notice plain" }, words, link, discardButton(discard));
+  const about = element("p", {}, words, element("br", {}), draftDetails(draft));
+  const notice = element("div", { class: "notice plain" }, about, link, discardButton(discard));
   place.append(notice);
   if (!wasPosted || !await wasSent(writer, nonce)) return;
   words.textContent = says(isPosted ? "Already sent" : "Sent without your last changes");
@@ -67,7 +76,7 @@ function keepDraft(form) {
     const values = Object.fromEntries(kept.map((it) => [it.name, it[property(it)]]));
     drafts.change(writer, (stored) => {
       for (const key in stored) if ([id, form.dataset.draft].includes(stored[key].nonce)) delete stored[key];
-      stored[url] = { ...values, references: references.value, nonce: id, isPosted, wasPosted };
+      stored[url] = { ...values, references: references.value, nonce: id, isPosted, wasPosted, savedAt: Date.now() };
       stored.name = name.value;
     });
     if (url !== location.pathname + location.search) history.replaceState(history.state, "", url);
@@ -78,7 +87,11 @@ function keepDraft(form) {
     references.value ||= draft.references ?? "";
     form.querySelector("details").open ||= Boolean(draft.cc || draft.bcc);
     const discard = discardButton(() => { drafts.discard(writer, id); location.replace(document.querySelector(".back a").href); });
-    if (sent) { sent.append(discard); return; }
+    if (sent) {
+      for (const part of form.querySelectorAll(".heading button, #later-changes, #draft-fields")) part.hidden = false;
+      sent.append(discard);
+      return;
+    }
     const state = draft.isPosted ? "Sending this draft was not confirmed. Press Send again: it will not go out twice." : "This is your unsent draft.";
     const words = element("p", {}, `${state} Choose its files again, if it had any.`);
     form.querySelector(".heading").after(element("div", { class: "notice plain" }, words, discard));
@@ -121,4 +134,15 @@ for (const place of document.querySelectorAll("[data-drafts]")) {
   addEventListener("pageshow", (event) => { if (event.persisted) show(); });
 }
 
-for (const page of document.querySelectorAll("[data-signed-out]")) drafts.forget(page.dataset.signedOut);
+// After a sign-out, the other tabs must not show the writer's drafts or save them again.
+const SIGN_OUTS = "inbox sign-outs";
+for (const page of document.querySelectorAll("[data-signed-out]")) {
+  drafts.forget(page.dataset.signedOut);
+  new BroadcastChannel(SIGN_OUTS).postMessage(page.dataset.signedOut);
+}
+for (const place of document.querySelectorAll("form[data-writer], [data-drafts]")) {
+  const writer = place.dataset.writer ?? place.dataset.drafts;
+  new BroadcastChannel(SIGN_OUTS).onmessage = ({ data }) => {
+    if (data === writer) location.replace(`/inbox?as=${encodeURIComponent(writer)}`);
+  };
+}

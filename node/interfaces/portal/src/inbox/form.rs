@@ -286,6 +286,11 @@ pub(super) async fn page(
 }
 
 impl Page {
+    /// The draft was sent, and the node does not have its text. The fields stay hidden unless the browser has it.
+    fn is_closed(&self) -> bool {
+        self.notes.sent_at.is_some() && self.notes.problem.is_empty()
+    }
+
     fn button(&self) -> &'static str {
         if self.notes.sent_at.is_some() {
             "Send as a new message"
