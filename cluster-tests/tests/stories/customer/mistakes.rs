@@ -280,6 +280,14 @@ fn a_list_takes_or_loses_effect_only_after_a_question(
     page.look("recipients-wildcard", [LAPTOP, PHONE]);
     assert_eq!(unlisted(), 250);
 
+    page.fill("textarea[name=remove]", "New1");
+    change("add", "new1", "new1 would be both added and removed");
+    page.fill("textarea[name=remove]", "");
+    change("add", "new1\nbob@other.test\nJohn Smith", "1 name to add");
+    page.expect("line 3 (\"John Smith\") is neither a name nor an address");
+    page.follow("Cancel");
+    page.expect("Recipient validation");
+
     // An old preview does not remove a name that it has not shown.
     page.click("input[name=replace]");
     change("add", "ann", "1 name to add, 2 names to remove");

@@ -11,7 +11,7 @@ use super::Units;
 /// What port 25 answers for a recipient. `server` is the reader's name for the primary, such as "your server".
 pub fn recipient_rule(rule: RecipientRule, policy: &Policy, server: &str, units: Units) -> String {
     let list = list_rule(rule.list, server);
-    let refused = refused(policy);
+    let refused = refused(policy, server);
     let (first, any) = if rule.list.is_in_force() {
         (format!("{list} "), "any listed")
     } else {
@@ -21,8 +21,8 @@ pub fn recipient_rule(rule: RecipientRule, policy: &Policy, server: &str, units:
         CalloutRule::Never => list,
         CalloutRule::WhileUp if rule.list.rejects() => list,
         CalloutRule::WhileUp if rule.list.is_in_force() => format!(
-            "{list} But while {server} answers, it is asked first. If it accepts no invented names, a recipient that \
-             it has is accepted. {refused}"
+            "{list} While {server} is up, it is asked first. If it knows the recipient, the mail is accepted, unless \
+             {server} accepts every address (a catch-all). {refused}"
         ),
         CalloutRule::WhileUp => {
             format!("{list} But while {server} answers, it is asked first. {refused}")
@@ -38,8 +38,8 @@ pub fn recipient_rule(rule: RecipientRule, policy: &Policy, server: &str, units:
             };
             format!(
                 "{first}Each recipient is verified with {server}, and a positive answer is cached for {}. \
-                 {refused}{cached_no} While it is down, mail for the recipients that it has confirmed is accepted, \
-                 and mail for others gets 451.",
+                 {refused}{cached_no} While {server} is down, mail for the recipients that it has confirmed is \
+                 accepted, and mail for others gets 451.",
                 units.span(policy.yes)
             )
         }
@@ -77,13 +77,17 @@ fn list_rule(list: ListRule, server: &str) -> String {
     }
 }
 
-fn refused(policy: &Policy) -> String {
+fn refused(policy: &Policy, server: &str) -> String {
     let wait = match RefusalWait::from_policy(policy) {
         RefusalWait::None => "",
-        RefusalWait::Probation => ", or 451 during the probation after an outage or a pause",
-        RefusalWait::Day => ", or 451 for a day after an outage, a pause or a change of the server",
+        RefusalWait::Probation => {
+            " During the probation after an outage or a pause, it is deferred with 451 instead."
+        }
+        RefusalWait::Day => {
+            " For one day after an outage, a pause or a change of the server, it is deferred with 451 instead."
+        }
     };
-    format!("A recipient that it does not have gets 550{wait}.")
+    format!("If {server} does not know the recipient, the mail is rejected with 550.{wait}")
 }
 
 /// The recipients that validation lets through. `is_deferred`: senders are sent to the first MX, which happens before a

@@ -36,8 +36,9 @@ fn a_new_domain_is_told_of_in_words() {
             "A message for a.example is accepted now and delivered to mx.a.example:25; there is no quota.",
             "The primary was not checked yet. It is checked every 5m, and every few seconds while mail is queued and it \
              is down. While it is up, new mail is passed on at once.",
-            "Mail for any recipient is accepted. But while the primary answers, it is asked first. A recipient that it \
-             does not have gets 550, or 451 for a day after an outage, a pause or a change of the server.",
+            "Mail for any recipient is accepted. But while the primary answers, it is asked first. If the primary does \
+             not know the recipient, the mail is rejected with 550. For one day after an outage, a pause or a change \
+             of the server, it is deferred with 451 instead.",
             "Mail that cannot be delivered is tried again for 5d after it arrived. Then it expires, and bounces \
              unless its sender looks forged.",
             "Mail that ends undelivered is kept for 7d, and can be redelivered. If it has expired in an outage \

@@ -11,7 +11,7 @@ use holdfast_ledger::{RECIPIENTS_MAX, Refusal, query};
 use holdfast_mail::Domain;
 use holdfast_operations::Error;
 use holdfast_operations::domains::recipients::{
-    self, Change, Changed, ENTRIES_MAX, new_rule_sentence,
+    self, Change, Changed, ENTRIES_MAX, NotARecipient, new_rule_sentence,
 };
 use holdfast_recipient_files::{Difference, EVERYONE};
 
@@ -19,6 +19,9 @@ use super::{SHOWN_MAX, back, rule_sentences};
 use crate::customer::session::{Fields, Posted};
 use crate::page::{Frame, Problem, count, render};
 use crate::web::{Reservation, Shown, bulk};
+
+/// The most typed lines that a preview names as left out.
+const LEFT_OUT_MAX: usize = 20;
 
 /// The change that a form asks for.
 #[derive(Default)]
@@ -82,33 +85,24 @@ async fn asked(
     fields: &Fields,
     memory: &Reservation,
 ) -> Result<ListEdit, Problem> {
-    let entries = |label: &str, text: &str| -> Result<BTreeSet<String>, Problem> {
-        let entries = text.split([',', ';', '\n']).map(str::trim);
-        let entries = entries.filter(|entry| !entry.is_empty() && !entry.starts_with('#'));
-        if entries.clone().nth(ENTRIES_MAX).is_some() {
-            return Err(Error::from(Refusal::TooManyRecipients).into());
-        }
-        entries
-            .map(|entry| recipients::parse(entry, domain).map(|name| name.to_lowercase()))
-            .collect::<Result<_, _>>()
-            .map_err(|why| Problem::Wrong(format!("under {label}, {why}")))
-    };
     let mut asked = ListEdit {
-        remove: entries("Remove", fields.get("remove"))?,
+        remove: all_names("Remove", fields.get("remove"), domain)?,
         replace: fields.get("replace") == "yes",
         ..ListEdit::default()
     };
     let typed = fields.get("add");
     if fields.get("do") == "confirm" {
-        asked.add = entries("Add", typed)?;
+        asked.add = all_names("Add", typed, domain)?;
         return Ok(asked);
     }
-    // Typed names can be on one line. Text from a table has separators of its own.
-    let typed = match entries("Add", typed) {
-        Ok(_) => typed.replace([',', ';'], "\n"),
-        Err(_) => typed.to_owned(),
-    };
-    for (file, is_typed) in [(Bytes::from(typed), true), (fields.file("file"), false)] {
+    check_size(typed)?;
+    let mut table = Bytes::new();
+    if is_table(typed, domain) {
+        table = Bytes::from(typed.to_owned());
+    } else {
+        asked.add_lines(typed, domain)?;
+    }
+    for (file, is_typed) in [(table, true), (fields.file("file"), false)] {
         if file.iter().all(u8::is_ascii_whitespace) {
             continue;
         }
@@ -122,11 +116,79 @@ async fn asked(
         asked.add.extend(found.names);
         asked.left_out.extend(found.left_out);
     }
+    if let Some(name) = asked.add.intersection(&asked.remove).next() {
+        return Err(Problem::Wrong(format!(
+            "the name {name} would be both added and removed. Choose one of the two"
+        )));
+    }
     if asked.replace && asked.add.is_empty() {
         let why = "the new list has no names. With an empty list, all recipients would get mail";
         return Err(Problem::Wrong(why.to_owned()));
     }
     Ok(asked)
+}
+
+/// The entries of a text. A line may have several.
+fn entries(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.lines().filter(|line| !line.trim().starts_with('#'));
+    let entries = lines.flat_map(|line| line.split([',', ';'])).map(str::trim);
+    entries.filter(|entry| !entry.is_empty())
+}
+
+fn check_size(text: &str) -> Result<(), Problem> {
+    match entries(text).nth(ENTRIES_MAX) {
+        Some(_) => Err(Error::from(Refusal::TooManyRecipients).into()),
+        None => Ok(()),
+    }
+}
+
+fn names(text: &str, domain: &Domain) -> Result<BTreeSet<String>, NotARecipient> {
+    entries(text)
+        .map(|entry| recipients::parse(entry, domain).map(|name| name.to_lowercase()))
+        .collect()
+}
+
+/// The names in the field with this label, which must have nothing else.
+fn all_names(label: &str, text: &str, domain: &Domain) -> Result<BTreeSet<String>, Problem> {
+    check_size(text)?;
+    names(text, domain).map_err(|why| Problem::Wrong(format!("under {label}, {why}")))
+}
+
+/// Whether the text was pasted from a table or an export: addresses are among other columns, and no line is just a
+/// recipient. Its other columns must not become names.
+fn is_table(text: &str, domain: &Domain) -> bool {
+    let lines = || text.lines().map(str::trim);
+    let has_columns = |line: &str| line.contains([',', ';', '\t', ' ', '<']);
+    let is_recipient = |line: &str| !has_columns(line) && recipients::parse(line, domain).is_ok();
+    lines().any(|line| line.contains('@') && has_columns(line) && names(line, domain).is_err())
+        && !lines().any(is_recipient)
+}
+
+impl ListEdit {
+    /// Adds the names of each valid line, and says which lines are left out.
+    fn add_lines(&mut self, text: &str, domain: &Domain) -> Result<(), Problem> {
+        let mut more = 0;
+        for (number, line) in (1..).zip(text.lines()) {
+            match names(line, domain) {
+                Ok(names) => self.add.extend(names),
+                Err(_) if self.left_out.len() == LEFT_OUT_MAX => more += 1,
+                Err(_) => self.left_out.push(format!(
+                    "line {number} (\"{:.80}\") is neither a name nor an address of {domain}",
+                    line.trim()
+                )),
+            }
+        }
+        if more > 0 {
+            let lines = count(more, "more line");
+            self.left_out.push(format!("and {lines}"));
+        }
+        match self.left_out.first() {
+            Some(first) if self.add.is_empty() => Err(Problem::Wrong(format!(
+                "the text that you entered has no name or address of {domain}: {first}"
+            ))),
+            _ => Ok(()),
+        }
+    }
 }
 
 #[derive(Template)]
@@ -208,5 +270,31 @@ impl Preview {
             0 => String::new(),
             more => format!("and {} more", count(more as u64, "name")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_valid_line_is_added_and_the_others_are_named() {
+        let domain = Domain::parse("a.example").unwrap();
+        for (text, added, left_out) in [
+            ("new1\r\nbob@b.example\r\nJohn Smith", "new1", &[2, 3][..]),
+            ("sales\nAnn@a.example\nJohn Smith", "ann sales", &[3]),
+            ("sales\nBob <bob@b.example>", "sales", &[2]),
+            ("ann, bob@a.example\n\n# old, new\n*", "* ann bob", &[]),
+        ] {
+            assert!(!is_table(text, &domain), "{text}");
+            let mut edit = ListEdit::default();
+            assert!(edit.add_lines(text, &domain).is_ok(), "{text}");
+            assert_eq!(Vec::from_iter(edit.add).join(" "), added);
+            assert_eq!(edit.left_out.len(), left_out.len(), "{text}");
+            for (sentence, number) in edit.left_out.iter().zip(left_out) {
+                assert!(sentence.starts_with(&format!("line {number} ")));
+            }
+        }
+        assert!(is_table("Name\tE-mail\nEve\teve@a.example", &domain));
     }
 }

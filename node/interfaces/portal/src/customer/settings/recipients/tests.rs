@@ -101,8 +101,8 @@ impl Case {
         let has_mailbox = self.has_mailbox(name);
         let was_named = self.named_earlier.contains(&name);
         // Every primary of this test is new.
-        let waits = says("451 for a day after")
-            || says("451 during the probation") && self.primary == Primary::JustBack;
+        let waits = says("For one day after")
+            || says("During the probation") && self.primary == Primary::JustBack;
         let refused = if waits { 451 } else { 550 };
         let is_asked = is_up && says("it is asked first");
         if !is_listed && says("not listed is rejected with 550") {
