@@ -61,14 +61,16 @@ fn a_mistake_keeps_the_form_and_a_wrong_webhook_is_noticed(page: &Page<'_>) {
     page.press("Add");
     page.expect("has not accepted the test");
     page.expect("The secret of this webhook");
-    page.expect("In the log: target");
     page.look("notices-webhook", [PHONE, LAPTOP]);
-    page.go(notices.trim_end_matches("/notices"));
-    page.expect("Current settings");
-    page.expect("Choose who is notified of an outage");
+    page.go(&notices.replace("/notices", "/log"));
+    page.expect("target https://hooks.nowhere.test/… tested");
     page.run("history.back()");
     page.expect("Who is notified");
     assert!(!page.text().contains("has not accepted the test"));
+    page.go(notices.trim_end_matches("/notices"));
+    page.expect("Current settings");
+    page.expect("Choose who is notified of an outage");
+    page.go(&notices);
     page.press("Remove");
     page.expect("Notices no longer go to");
     reload(page);
@@ -101,6 +103,8 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
         page.press("Add");
         page.expect("Awaiting confirmation");
         reload(&page);
+        let again = api.refuses("/targets", &json!({"address": "ann@home.test"}));
+        assert!(again.contains("awaits confirmation"), "{again}");
         api.post("/targets", &json!({"address": "stranger@home.test"}));
         page.picture("notices-1-added");
 

@@ -7,10 +7,12 @@ use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::customers::allowance::Allowance;
+use holdfast_ledger::customers::notice::{Target, shown_address};
 use holdfast_ledger::query::{self, Audited, DomainRecord};
 use holdfast_ledger::{Act, Disposal, KvError, KvRead};
 use holdfast_mail::Timestamp;
 use holdfast_operations::audit;
+use holdfast_operations::notices::targets::id_of;
 
 use super::session::SignedIn;
 use crate::Portal;
@@ -55,6 +57,7 @@ pub(crate) async fn show(
 /// The newest entries first. Entries older than the domain's record belong to a former owner, and stay hidden.
 fn lines(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<Line>, KvError> {
     let all = query::audit(view)?;
+    let targets = query::targets(view, Some(&record.name))?;
     // Whether an account that signed in has the domain now.
     let mut has_domain = BTreeMap::new();
     let mut lines = Vec::new();
@@ -63,7 +66,7 @@ fn lines(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<Line>, KvError>
             break;
         }
         if entry.domain == record.name.as_str() {
-            lines.push(line(entry));
+            lines.push(with_addresses(line(entry), &targets));
         } else if let Some(what) = audit::signed_in(entry) {
             let is_theirs = match has_domain.get(&entry.by) {
                 Some(known) => *known,
@@ -84,6 +87,18 @@ fn lines(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<Line>, KvError>
         }
     }
     Ok(lines)
+}
+
+/// The audit names a target of notices by its id, and the page Notices by its address. A removed target keeps its id.
+/// The entry that added it has both.
+fn with_addresses(mut line: Line, targets: &[Target]) -> Line {
+    for target in targets {
+        let address = shown_address(target);
+        if !line.what.contains(&address) {
+            line.what = line.what.replace(&id_of(target), &address);
+        }
+    }
+    line
 }
 
 fn line(entry: &Audited) -> Line {

@@ -162,11 +162,12 @@ impl Targets<'_> {
         let target = checked(new, self.owner)?;
         // `find` also matches a mailbox that differs only in case.
         if let Ok(known) = find(&self.cluster.view(), self.owner, &target.address) {
-            let mut error = Error::from(Refusal::TargetExists);
-            if !known.confirmed {
-                error.why = "this address was added already, and awaits confirmation".to_owned();
+            let error = Error::from(Refusal::TargetExists);
+            if known.confirmed {
+                return Err(error);
             }
-            return Err(error);
+            let why = "this address was added already, and awaits confirmation";
+            return Err(error.reworded(why.to_owned()));
         }
         let command = Command::AddTarget {
             domain: self.owner.cloned(),
