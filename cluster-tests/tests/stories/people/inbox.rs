@@ -238,9 +238,12 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         admin.go(&format!("{}/d/{DOMAIN}/signing", portal(&sandbox, "n1")));
         admin.expect("This key signs your mail");
         look(&admin, "inbox-signing");
+        primary.go_away();
+        super::drafts::are_sent_once_and_never_lost(&mut sandbox, &joe, &world);
         joe.press("Sign out");
         joe.press("Sign out and revoke my link");
-        joe.expect("Your sign-in link has expired or was revoked");
+        joe.expect("You have signed out of joe@example.test in this browser.");
+        assert!(!joe.text().contains("could not revoke"));
         assert_eq!((admin.complaints(), joe.complaints()), (vec![], vec![]));
     });
 }
@@ -258,7 +261,7 @@ pub(crate) fn between<'a>(page: &'a str, before: &str, end: char) -> &'a str {
 
 /// Sends the form of the page at `path` with these fields.
 pub(crate) fn fill_in(web: &Web, path: &str, fields: &[(&str, &str)]) -> Reply {
-    let page = web.get(path).body;
+    let page = web.follow(&web.get(path)).body;
     web.send_form(
         path,
         &[
@@ -396,12 +399,15 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
         let joe = enter(&anybody, "JOE@example.test", &code.to_lowercase(), 1)
             .expect("the same browser again");
 
-        let codes = |id: &str| Vec::from_iter(ways(id).iter().map(|way| joe.get(way).code));
+        let open = |way: &str| joe.follow(&joe.get(way));
+        let codes = |id: &str| Vec::from_iter(ways(id).iter().map(|way| open(way).code));
         for id in foreign.iter().chain([&sales]) {
             assert_eq!(codes(id), [404; 7]);
+            let draft = open(&format!("/inbox/write?forward={id}&draft={:032}", 1)).body;
+            assert!(draft.contains("not here any more") && !draft.contains("a.bin"));
         }
         for way in ways(&own).into_iter().chain(["/inbox".to_owned()]) {
-            let page = joe.get(&way);
+            let page = open(&way);
             assert!(
                 page.code == 200 && !page.body.contains("boss") && !page.body.contains("secret"),
                 "{way}: {page:?}"
@@ -440,6 +446,8 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
         // He writes as himself, once, within the account's limit, and forwards only what is his.
         let nonce = "7".repeat(32);
         let write = |to: &str, forwarded: &str| {
+            // One draft is for colleagues, and each other recipient has its own.
+            let nonce = format!("{:032}", if to.ends_with(DOMAIN) { 0 } else { to.len() });
             let fields = [
                 ("nonce", &*nonce),
                 ("name", "x\r\nFrom: boss@example.test"),
@@ -457,6 +465,11 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
         );
         assert_eq!(write("jos\u{e9}@b\u{fc}cher.test", ""), 303);
         assert_eq!([write(KIM, &own), write(KIM, &own)], [303; 2]);
+        assert_eq!(
+            write("ann@example.test", &own),
+            409,
+            "a sent draft has changed"
+        );
         let kim = enter(&anybody, KIM, &new_code(&admin, "kim"), 3).expect("a session");
         let list = kim.get("/inbox?q=note").body;
         assert_eq!(list.matches("href=\"/inbox/mail/").count(), 1, "{list}");
@@ -605,6 +618,6 @@ pub(crate) fn confirm_address(web: &Web, request: &Received) {
     let link = link_in(request, "confirm it");
     let page = web.get(&link[link.find("/inbox/").expect("a path")..]);
     let [address, code] = ["address", "code"].map(|it| page.field(it).expect("a form"));
-    let done = web.send_form("/inbox/confirm", &[("address", &address), ("code", &code)]);
+    let done = web.submit("/inbox/confirm", &[("address", &address), ("code", &code)]);
     assert!(done.body.contains("is confirmed"), "{done:?}");
 }

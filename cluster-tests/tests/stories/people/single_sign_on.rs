@@ -247,7 +247,7 @@ impl Stage {
     fn joe_opens_his_inbox(&self, page: &Page<'_>, admin: &Page<'_>) {
         self.go(page, "/inbox/enter");
         look(page, "inbox-sign-in", WITH_COMPANY);
-        page.fill("#company [name=address]", JOE);
+        page.fill("input[name=address]", JOE);
         page.press(WITH_COMPANY);
         Issuers::sign_in(page, JOE, Quirk::NewKey);
         page.expect("Lunch?");

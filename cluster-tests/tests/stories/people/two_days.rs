@@ -248,7 +248,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         for name in ["unknown", "ben", "dora", "person.1"] {
             second.go(&format!("{n1}/inbox/enter"));
             second.expect("Open your inbox");
-            second.fill("form[action$=link] input", &format!("{name}@{DOMAIN}"));
+            second.fill("input[name=address]", &format!("{name}@{DOMAIN}"));
             second.press("Mail me a link");
             second.expect("a link is on its way there");
         }

@@ -191,7 +191,7 @@ async fn finish(
         Intent::Account => {
             let arrival = arrival(outcome?);
             let session = flow.open_account(&arrival).await?;
-            Ok(sign_in::with_session(&session, "/")?)
+            Ok(sign_in::with_session(&session, "/"))
         }
         Intent::Inbox => {
             let identity = outcome.map_err(|why| Halt::from(why).back_to(INBOX_SIGN_IN))?;
@@ -225,7 +225,7 @@ async fn check_code(
 ) -> Result<Response, Halt> {
     let flow = flow_of(&portal, &headers)?;
     let session = flow.check_code(client, &fields).await?;
-    Ok(sign_in::with_session(&session, "/")?)
+    Ok(sign_in::with_session(&session, "/"))
 }
 
 /// Logs a fault of the issuer or of its settings, and has the issuer checked; once a minute for each domain. A failed
