@@ -55,7 +55,7 @@ pub(super) async fn change(
     } else {
         let is_bulk =
             !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
-        is_bulk || foreseen.new_rule.is_some()
+        is_bulk || may_have_title(fields.get("add")) || foreseen.new_rule.is_some()
     };
     if needs_preview {
         let frame = Frame::new(&posted.who, domain.as_str(), "recipients");
@@ -162,6 +162,14 @@ fn is_table(text: &str, domain: &Domain) -> bool {
     let is_recipient = |line: &str| !has_columns(line) && recipients::parse(line, domain).is_ok();
     lines().any(|line| line.contains('@') && has_columns(line) && names(line, domain).is_err())
         && !lines().any(is_recipient)
+}
+
+/// Whether the first entry may be the title of a pasted column, such as `Email`, instead of a recipient's name.
+fn may_have_title(text: &str) -> bool {
+    let mut are_addresses = entries(text).map(|entry| entry.contains('@'));
+    are_addresses.next() == Some(false)
+        && are_addresses.next() == Some(true)
+        && are_addresses.all(|is_address| is_address)
 }
 
 impl ListEdit {
@@ -276,6 +284,16 @@ impl Preview {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_above_a_column_of_addresses_may_be_its_title() {
+        assert!(may_have_title(
+            "Email\r\n\r\nann@a.example\r\nbob@a.example"
+        ));
+        for text in ["", "ann", "ann\nbob", "ann@a.example\nbob@a.example"] {
+            assert!(!may_have_title(text), "{text}");
+        }
+    }
 
     #[test]
     fn each_valid_line_is_added_and_the_others_are_named() {
