@@ -73,8 +73,9 @@ impl Neighbour {
                 ("name", &format!("c{number}")),
                 ("current", PASSWORD),
             ];
-            let invited = wait_for("an invitation", || {
-                let invited = fill_in(&admin, &people, &invite).ok()?.body;
+            let done = wait_for("an invitation", || fill_in(&admin, &people, &invite).ok());
+            let invited = wait_for("the invitation's link", || {
+                let invited = admin.follow(&done).body;
                 Some(
                     invited
                         .split_once("/join?")?
@@ -137,7 +138,7 @@ impl Neighbour {
         let references = "a ".repeat(500_000);
         drop(fill_in(
             link,
-            "/inbox/write",
+            &format!("/inbox/write?draft={:032}", 0),
             &[("to", &to), ("references", &references)],
         ));
     }

@@ -131,7 +131,9 @@ impl Staff {
         insist(desk, "a choice about inboxes", |web| {
             let admin = web.try_sign_in(&self.account, PASSWORD)?;
             let reply = fill_in(&admin, &self.inboxes(), fields)?;
-            let is_done = reply.code == 303 && reply.head.contains("/inboxes?");
+            let next = reply.header("location");
+            let is_done =
+                reply.code == 303 && next.is_some_and(|it| it.starts_with(&self.inboxes()));
             is_done.then_some(()).ok_or(reply.head)
         });
     }
