@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::desk::Desk;
 use crate::books::{Row, State};
 use crate::harness::{DOMAINS, Node, wait_for};
-use crate::story::{Reply, Web};
+use crate::story::{Reply, Web, unescaped};
 
 const NAME: &str = "ann";
 const PASSWORD: &str = "correct horse battery staple";
@@ -164,14 +164,13 @@ pub(super) fn read<'a>(desk: &Desk, domain: &str, rows: impl Iterator<Item = &'a
 
 /// The rows on all pages of a list in the portal.
 pub(super) fn count_in_portal(web: &Web, domain: &str, state: State) -> Option<u64> {
-    let first = format!("/d/{domain}/mail?state={}", state.word());
-    let mut path = first.clone();
+    let mut path = format!("/d/{domain}/mail?state={}", state.word());
     let mut count = 0;
     loop {
         let page = get(web, &path).ok().filter(|page| page.code == 200)?.body;
         count += page.matches("<td class=\"from\"").count() as u64;
-        match value_of(&page, "before") {
-            Some(before) => path = format!("{first}&before={before}"),
+        match page.split_once("rel=\"next\" href=\"") {
+            Some((_, link)) => path = unescaped(link.split('"').next()?),
             None => return Some(count),
         }
     }
