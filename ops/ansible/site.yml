@@ -1,4 +1,4 @@
-# ansible-playbook -i inventory.yml site.yml -e holdfast_package=holdfast_0.6.0-1_amd64.deb
+# ansible-playbook -i inventory.yml site.yml -e holdfast_package=holdfast_0.7.0-1_amd64.deb
 - name: Holdfast
   hosts: holdfast
   become: true

@@ -4,7 +4,7 @@ name: holdfast
 
 services:
   node:
-    image: holdfast:0.6.0
+    image: holdfast:0.7.0
     restart: unless-stopped
     stop_grace_period: 90s
     # With published ports, the node would often see Docker's gateway instead of its clients.
