@@ -130,7 +130,7 @@ fn a_server_that_was_the_first_mx_counts_as_listed_only_while_it_is() {
 }
 
 #[test]
-fn a_server_that_does_not_answer_before_its_domain_is_protected_has_no_outage_without_mail() {
+fn a_new_server_that_does_not_answer_has_no_outage_without_mail_whatever_the_dns_says_later() {
     let new = || {
         let mut ledger = TestState::at_level(level::NEWEST);
         ledger.add(NAME);
@@ -167,7 +167,16 @@ fn a_server_that_does_not_answer_before_its_domain_is_protected_has_no_outage_wi
     assert_eq!(shown(&with_mail), (1, false));
     let mut protected_meanwhile = new();
     protected_meanwhile.read_zone(NAME, Ok(""));
-    assert_eq!(shown(&protected_meanwhile), (1, false));
+    assert_eq!(shown(&protected_meanwhile), (0, false));
+
+    for (mut ledger, listed) in [(with_mail, 1), (protected_meanwhile, 0)] {
+        ledger.observe(NAME, true);
+        for fault in ["", "no MX record names a node", ""] {
+            ledger.pass(DAY);
+            ledger.read_zone(NAME, Ok(fault));
+            assert_eq!(shown(&ledger), (listed, false), "{fault}");
+        }
+    }
 }
 
 #[test]
