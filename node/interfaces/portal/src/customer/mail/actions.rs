@@ -23,6 +23,9 @@ use crate::reading::HEADERS_TIME_MAX;
 use crate::web::Done;
 use crate::web::outcome::{self, Outcome};
 
+/// An action on all results of a search is refused if it has not found them all within this time.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+
 pub(super) struct Button {
     pub(super) verb: &'static str,
     pub(super) name: &'static str,
@@ -107,6 +110,24 @@ fn confirmed(done: Done, how: Disposal, result: &ActionResult) -> Done {
             count(gone, "message")
         )),
     }
+}
+
+fn unsearched_sentence(unsearched: u64) -> Option<String> {
+    (unsearched > 0).then(|| {
+        format!(
+            "This leaves out {} whose long header cannot be read now. Search again later.",
+            count(unsearched, "message")
+        )
+    })
+}
+
+/// Turns a confirmation into a warning if the search has skipped messages.
+fn with_unsearched(done: Done, unsearched: u64) -> Done {
+    let Some(sentence) = unsearched_sentence(unsearched) else {
+        return done;
+    };
+    let text = format!("{} {sentence}", done.text);
+    done.warning(text)
 }
 
 /// The word of the action that undoes this one, and the states that the recipients can be in by then.
@@ -251,13 +272,14 @@ impl Form<'_> {
             "" => self.portal.cluster.time().plus(Duration::from_millis(1)),
             _ => Timestamp(fields.number("before")?),
         };
-        let selection = self.selection(since, before).await?;
+        let (selection, unsearched) = self.selection(since, before).await?;
         let found = self
             .run(self.how, &[state], selection.clone(), true)
             .await?;
         if found.messages <= fields.get("shown").parse().unwrap_or(0) {
             let done = self.run(self.how, &[state], selection, false).await?;
-            return Ok(self.back(self.how, &done, &[]));
+            let done = confirmed(self.at_list(), self.how, &done);
+            return Ok(with_unsearched(done, unsearched).into_response());
         }
         let (yes, then) = consequence(self.how, state, &count(found.messages, "message"));
         let what = state.word();
@@ -276,6 +298,7 @@ impl Form<'_> {
         let sentences = which
             .into_iter()
             .chain(search.map(Sentence::from))
+            .chain(unsearched_sentence(unsearched).map(Sentence::from))
             .chain([then.into()])
             .collect();
         let seen = [
@@ -286,35 +309,42 @@ impl Form<'_> {
             .show()
     }
 
+    /// The mail of the whole list, and the number of messages that the search had to skip.
     async fn selection(
         &self,
         since: Option<Timestamp>,
         before: Timestamp,
-    ) -> Result<Selection, KvError> {
+    ) -> Result<(Selection, u64), Problem> {
         if self.list.search.is_empty() {
-            return Ok(Selection::Search(MailFilter {
+            let filter = MailFilter {
                 ended_after: since,
                 ended_before: Some(before),
                 received_before: Some(before),
                 ..self.list.filter()
-            }));
+            };
+            return Ok((Selection::Search(filter), 0));
         }
         let search =
             Search::new(self.rights.clone(), self.list.filter()).with_words(&self.list.search);
         let (cluster, domain) = (&self.portal.cluster, &self.domain);
-        let mut ids = Vec::new();
+        let until = Instant::now() + SEARCH_TIME_MAX;
+        let (mut ids, mut unsearched) = (Vec::new(), 0);
         let mut next = None;
-        loop {
+        while Instant::now() < until {
             let page = search
                 .page(cluster, domain, Order::NewestFirst, next, DISPOSE_MAX)
                 .await?;
             let rows = page.rows.iter().filter(|row| row.received_at < before);
             ids.extend(rows.map(|row| row.id));
+            unsearched += page.unsearched.len() as u64;
             next = page.next;
             if next.is_none() {
-                return Ok(Selection::Ids(ids));
+                return Ok((Selection::Ids(ids), unsearched));
             }
+            tokio::task::yield_now().await;
         }
+        let why = "searching the whole list takes too long. Tick the messages on each page instead";
+        Err(Problem::Wrong(why.to_owned()))
     }
 
     /// A confirmation page that posts this form again, with the fields in `added`.
@@ -355,9 +385,12 @@ impl Form<'_> {
         Ok(done?)
     }
 
+    fn at_list(&self) -> Done {
+        Done::at(format!("{}/{}", self.base, self.list.path()))
+    }
+
     fn back(&self, how: Disposal, result: &ActionResult, undo: &[MessageId]) -> Response {
-        let done = Done::at(format!("{}/{}", self.base, self.list.path()));
-        let done = confirmed(done, how, result);
+        let done = confirmed(self.at_list(), how, result);
         if undo.is_empty() || done.is_warning {
             return done.into_response();
         }
@@ -461,6 +494,19 @@ mod tests {
         for verb in ["discard", "<script>"] {
             assert_eq!(disposal(verb), None);
         }
+    }
+
+    #[test]
+    fn an_action_that_has_skipped_unsearched_mail_warns_of_it() {
+        let done = || Done::at("/").saying("2 messages restored.");
+        assert_eq!(with_unsearched(done(), 0), done());
+        let warned = with_unsearched(done(), 1);
+        assert!(warned.is_warning);
+        assert!(
+            warned
+                .text
+                .starts_with("2 messages restored. This leaves out 1 message ")
+        );
     }
 
     #[test]
