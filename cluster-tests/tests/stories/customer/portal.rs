@@ -176,6 +176,8 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         assert!(page.read("textarea[name=add]").contains("ann@example.test"));
         page.fill("textarea[name=remove]", "");
         page.press("Change");
+        page.expect("joe is above a column of addresses");
+        page.press("Change the list");
         page.expect("2 names listed");
         page.expect("The list has no effect yet");
         assert_eq!(send("nobody@example.test"), 250);
@@ -203,6 +205,17 @@ fn everything_works_without_scripts_and_on_a_telephone() {
         page.fill("textarea[name=add]", "fay@other.test");
         page.press("Change");
         page.expect("the text that you entered has no name or address of example.test");
+
+        page.go(&format!("{at}/d/{DOMAIN}/inboxes"));
+        page.press("Turn on inboxes");
+        page.expect("Inboxes are on");
+        page.fill("textarea[name=names]", "eve");
+        page.press("Create links");
+        page.expect("The codes are shown only now");
+        page.go(&format!("{at}/d/{DOMAIN}/recipients"));
+        page.fill("textarea[name=remove]", "eve");
+        page.press("Change");
+        page.expect("Mail for eve is no longer accepted, but they are still listed under Inboxes");
 
         page.go(&format!("{at}/d/{DOMAIN}/settings"));
         page.click("select[name=hold] option[value='2592000000']");

@@ -9,10 +9,12 @@ use holdfast_context::Cluster;
 use holdfast_decoder::lists::Uploaded;
 use holdfast_ledger::{RECIPIENTS_MAX, Refusal, query};
 use holdfast_mail::Domain;
+use holdfast_mail::readable::some_of;
 use holdfast_operations::Error;
 use holdfast_operations::domains::recipients::{
     self, Change, Changed, ENTRIES_MAX, NotARecipient, new_rule_sentence,
 };
+use holdfast_operations::inbox_links::handout::unlisted_users;
 use holdfast_recipient_files::{Difference, EVERYONE};
 
 use super::{SHOWN_MAX, back, rule_sentences};
@@ -23,6 +25,9 @@ use crate::web::{Reservation, Shown, bulk};
 /// The most typed lines that a preview names as left out.
 const LEFT_OUT_MAX: usize = 20;
 
+/// The most removed users that a warning names.
+const USERS_NAMED_MAX: usize = 5;
+
 /// The change that a form asks for.
 #[derive(Default)]
 struct ListEdit {
@@ -32,6 +37,8 @@ struct ListEdit {
     replace: bool,
     /// Sentences about the lines without a recipient.
     left_out: Vec<String>,
+    /// See [`possible_title`].
+    possible_title: Option<String>,
 }
 
 pub(super) async fn change(
@@ -41,10 +48,13 @@ pub(super) async fn change(
     memory: &Reservation,
 ) -> Result<Response, Problem> {
     let fields = &posted.fields;
-    let asked = asked(domain, fields, memory).await?;
+    let mut asked = asked(domain, fields, memory).await?;
     let listed = query::recipients(&cluster.view(), domain, None, usize::MAX)?;
     let listed = listed.into_iter().collect();
     let difference = Difference::between(&listed, &asked.add, &asked.remove, asked.replace);
+    asked
+        .possible_title
+        .take_if(|name| !difference.added.contains(name));
     let change = Change::from_difference(&difference, asked.replace);
     let foreseen = recipients::preview(cluster, domain, &change).await?;
     let needs_preview = if fields.get("do") == "confirm" {
@@ -55,7 +65,7 @@ pub(super) async fn change(
     } else {
         let is_bulk =
             !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
-        is_bulk || may_have_title(fields.get("add")) || foreseen.new_rule.is_some()
+        is_bulk || asked.possible_title.is_some() || foreseen.new_rule.is_some()
     };
     if needs_preview {
         let frame = Frame::new(&posted.who, domain.as_str(), "recipients");
@@ -68,7 +78,18 @@ pub(super) async fn change(
     } else {
         "The list was changed."
     };
-    Ok(back(domain).saying(text).into_response())
+    let (of, removed) = (domain.clone(), difference.removed);
+    let users = cluster.read_long(move |view| unlisted_users(view, &of, &removed));
+    let users = users.await?;
+    if users.is_empty() {
+        return Ok(back(domain).saying(text).into_response());
+    }
+    let users = some_of(&users, USERS_NAMED_MAX);
+    let warning = format!(
+        "{text} Mail for {users} is no longer accepted, but they are still listed under Inboxes. If they have left, \
+         remove them there too."
+    );
+    Ok(back(domain).warning(warning).into_response())
 }
 
 /// What a change does to the domain, as the form of its preview records it.
@@ -101,6 +122,7 @@ async fn asked(
         table = Bytes::from(typed.to_owned());
     } else {
         asked.add_lines(typed, domain)?;
+        asked.possible_title = possible_title(typed);
     }
     for (file, is_typed) in [(table, true), (fields.file("file"), false)] {
         if file.iter().all(u8::is_ascii_whitespace) {
@@ -164,12 +186,14 @@ fn is_table(text: &str, domain: &Domain) -> bool {
         && !lines().any(is_recipient)
 }
 
-/// Whether the first entry may be the title of a pasted column, such as `Email`, instead of a recipient's name.
-fn may_have_title(text: &str) -> bool {
-    let mut are_addresses = entries(text).map(|entry| entry.contains('@'));
-    are_addresses.next() == Some(false)
-        && are_addresses.next() == Some(true)
-        && are_addresses.all(|is_address| is_address)
+/// The first entry, if it may be the title of a pasted column, such as `Email`, instead of a recipient's name.
+fn possible_title(text: &str) -> Option<String> {
+    let mut entries = entries(text).peekable();
+    let first = entries.next().filter(|entry| !entry.contains('@'))?;
+    entries.peek()?;
+    entries
+        .all(|entry| entry.contains('@'))
+        .then(|| first.to_lowercase())
 }
 
 impl ListEdit {
@@ -211,6 +235,7 @@ struct Preview {
     keeps_no_name: bool,
     /// The change removes most of the list. The names stay accepted until the customer confirms their loss.
     is_mass_removal: bool,
+    possible_title: Option<String>,
     left_out: Vec<String>,
 }
 
@@ -241,6 +266,7 @@ impl Preview {
             }),
             is_mass_removal: foreseen.lost > lost,
             keeps_no_name: asked.replace && difference.kept == 0,
+            possible_title: asked.possible_title,
             left_out: asked.left_out,
             difference,
         })
@@ -287,11 +313,10 @@ mod tests {
 
     #[test]
     fn a_name_above_a_column_of_addresses_may_be_its_title() {
-        assert!(may_have_title(
-            "Email\r\n\r\nann@a.example\r\nbob@a.example"
-        ));
+        let column = "Email\r\n\r\nann@a.example\r\nbob@a.example";
+        assert_eq!(possible_title(column).as_deref(), Some("email"));
         for text in ["", "ann", "ann\nbob", "ann@a.example\nbob@a.example"] {
-            assert!(!may_have_title(text), "{text}");
+            assert_eq!(possible_title(text), None, "{text}");
         }
     }
 
