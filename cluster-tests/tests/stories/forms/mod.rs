@@ -16,7 +16,7 @@ use holdfast_cluster_tests::story::{Mailbox, Reply, Web, send, unescaped};
 use crate::operator::console::{Operator, switch_on};
 use crate::people::inbox::{fill_in, new_code};
 use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart};
-use page::Submission;
+use page::{Submission, submissions};
 use walk::Walk;
 
 /// The pages below `/d/DOMAIN`, in an order in which their forms can succeed.
@@ -195,6 +195,8 @@ fn every_form_survives_a_mistake_a_reload_and_an_old_page() {
         an_old_page_does_not_end_a_later_pause(&sandbox, &admin);
         a_removed_person_loses_the_account_and_the_page_says_so(&admin);
         a_button_without_ticked_mail_says_so(&admin);
+        a_repeated_form_creates_no_links(&admin, &portal.web(0));
+        a_notice_address_must_be_complete(&admin);
 
         // Inboxes are turned off after the pages below them.
         let pages = Vec::from_iter(pages.into_iter().rev());
@@ -265,6 +267,51 @@ fn a_removed_person_loses_the_account_and_the_page_says_so(admin: &Web) {
         "{said}"
     );
     assert_eq!(eve.get(&of_domain("")).code, 303);
+}
+
+fn a_repeated_form_creates_no_links(admin: &Web, other_node: &Web) {
+    let (tab, person) = (
+        of_domain("/inboxes"),
+        of_domain("/inboxes/person?mailbox=kim"),
+    );
+    let send = |web: &Web, page: &str, html: &str, verb: &str| {
+        let forms = submissions(page, html);
+        let form = forms.iter().find(|it| it.verb() == verb).expect(verb);
+        let fields = form.fields.iter().map(|field| match field.name.as_str() {
+            "names" => ("names", "kim"),
+            name => (name, field.value.as_str()),
+        });
+        web.clone()
+            .on_page(page)
+            .send_form(&form.action, &Vec::from_iter(fields))
+    };
+    for (page, verb) in [(&tab, "make"), (&tab, "file"), (&person, "make")] {
+        let html = admin.get(page).body;
+        let made = send(admin, page, &html, verb);
+        assert!(made.body.contains("code="), "{made:?}");
+        let reload = || {
+            let refused = send(other_node, page, &html, verb);
+            assert_eq!(refused.code, 422);
+            assert!(refused.outcome().contains("shown only once"), "{refused:?}");
+            refused
+        };
+        reload();
+        let revoked = press(admin, "/inboxes", &[("do", "revoke"), ("inbox", "kim")]);
+        assert!(revoked.outcome().contains("were revoked"), "{revoked:?}");
+        let refused = reload();
+        assert!(!admin.get(&person).body.contains("value=\"revoke\""));
+
+        let made = send(admin, page, &refused.body, verb);
+        assert!(made.body.contains("code="), "{made:?}");
+    }
+}
+
+fn a_notice_address_must_be_complete(admin: &Web) {
+    let said = press(admin, "/notices", &[("do", "add"), ("address", "ann@home")]).outcome();
+    assert!(
+        said.contains("ann@home is not a complete address"),
+        "{said}"
+    );
 }
 
 fn a_button_without_ticked_mail_says_so(admin: &Web) {

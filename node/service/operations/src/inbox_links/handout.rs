@@ -4,8 +4,9 @@ use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_context::history::{LINK_MADE, LINK_REVOKED};
 use holdfast_ledger::customers::inbox::NEW_KEYS_MAX;
-use holdfast_ledger::{Command, KvError, KvRead, query};
-use holdfast_mail::Domain;
+use holdfast_ledger::query::Audited;
+use holdfast_ledger::{Act, Command, KvError, KvRead, query};
+use holdfast_mail::{Domain, Timestamp};
 
 use super::{Link, LinkLifetime, note_link};
 use crate::{Error, Person};
@@ -33,6 +34,35 @@ pub fn unlisted_users(
         }
     }
     Ok(unlisted)
+}
+
+/// Whether `account` has made any change in the domain after this logged time that may have made links.
+///
+/// This reads the audit, because a revoked link leaves no trace in its inbox.
+pub fn may_have_made_links(
+    view: &dyn KvRead,
+    domain: &Domain,
+    account: &str,
+    after: Timestamp,
+) -> Result<bool, KvError> {
+    const ENTRIES_AT_ONCE: usize = 500;
+    let is_match = |entry: &Audited| {
+        entry.at > after
+            && entry.by == account
+            && entry.domain == domain.as_str()
+            && entry.act == Act::Other
+    };
+    let mut position = None;
+    loop {
+        let entries = query::audit_after(view, position, ENTRIES_AT_ONCE)?;
+        let Some((last, _)) = entries.last() else {
+            return Ok(false);
+        };
+        if entries.iter().any(|(_, entry)| is_match(entry)) {
+            return Ok(true);
+        }
+        position = Some(*last);
+    }
 }
 
 /// Makes a link for each of `names`. An error can leave hashes in the ledger, but their codes were never shown.

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::customers::inbox::{INBOXES_MAX, LinkState, PeopleCounts, is_name};
 use holdfast_ledger::{Command, Refusal, query};
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::inbox_links::handout::UnlistedUsers;
 use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Requested, Whom, handout};
 use holdfast_operations::people::Roster;
@@ -163,6 +163,7 @@ impl Action<'_> {
         let typed = mailboxes::pasted(self.memory, self.domain, typed, most).await?;
         let (cluster, domain) = (&self.portal.cluster, self.domain.clone());
         cluster.read_barrier().await;
+        self.refuse_repetition().await?;
         let found = cluster.read_long(move |view| {
             let roster = Roster::read(view, &domain)?;
             let names = roster.mailboxes_of(&typed);
@@ -195,6 +196,25 @@ impl Action<'_> {
             }
             Handout::File => Ok(sheet::file(self.domain, &links, lifetime)),
         }
+    }
+
+    /// A reload posts the form again. Its field `version` has the logged time at which its page was read.
+    async fn refuse_repetition(&self) -> Result<(), Problem> {
+        if self.fields.get("version").is_empty() {
+            return Ok(());
+        }
+        let read_at = Timestamp(self.fields.number("version")?);
+        let (domain, account) = (self.domain.clone(), self.who.person().who);
+        let is_repeated = self
+            .portal
+            .cluster
+            .read_long(move |view| handout::may_have_made_links(view, &domain, &account, read_at));
+        if is_repeated.await? {
+            let why = "you have created links or made another change since you opened this form. Links are shown only \
+                       once. To create new ones, press the button again";
+            return Err(Problem::Wrong(why.to_owned()));
+        }
+        Ok(())
     }
 
     fn ask_before_adding(&self, strangers: &[String]) -> Result<Response, Problem> {

@@ -56,6 +56,8 @@ struct Page {
     verdict: Option<Check>,
     /// The mailboxes in the form that makes links, one on each line.
     names: String,
+    /// The logged time in milliseconds. That form sends it back, so that a reload makes no further links.
+    read_at_ms: u64,
     fill: Option<Fill>,
     table: Table,
     /// Where people sign in, if the domain has an issuer.
@@ -120,6 +122,7 @@ impl Page {
         let addresses = portal.cluster.service().private_addresses;
         let page = portal.cluster.read_long(move |view| {
             let policy = query::policy(view, &domain)?;
+            page.read_at_ms = query::now(view)?.0;
             page.reading = policy.inboxes;
             page.is_suspended = policy.suspended.is_some();
             page.keeps_readable = policy.keep_readable;

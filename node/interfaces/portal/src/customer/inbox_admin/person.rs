@@ -45,6 +45,8 @@ struct Stored {
     /// The reply with which the last link was refused.
     bounce: Option<String>,
     links: Vec<ValidLink>,
+    /// The logged time in milliseconds. The form sends it back, so that a reload makes no further link.
+    read_at_ms: u64,
     can_be_mailed: bool,
     /// The mailbox is not on the list of recipients.
     is_unlisted: bool,
@@ -81,6 +83,7 @@ impl Stored {
             label: Label::from_state(query::link_state(view, domain, &inbox, now)?),
             bounce: inbox.bounce().map(shown),
             links,
+            read_at_ms: query::now(view)?.0,
             bound_since: query::issuer(view, domain)?.and_then(|it| inbox.bound_since(&it.id)),
             can_be_mailed: query::link_sender(view, domain, &inbox)?.is_some(),
             is_unlisted: !query::takes_mail_for(view, domain, &inbox.name)?,

@@ -55,6 +55,16 @@ fn after_test(done: Done, before: &str, sent: &Line) -> Done {
         .with_reply(&sent.reply)
 }
 
+/// `ann@home` is a typing mistake. The mail with its code would never arrive.
+fn complete(typed: &str) -> Result<&str, Problem> {
+    match typed.trim().rsplit_once('@') {
+        Some((_, domain)) if !typed.contains("://") && !domain.contains('.') => Err(
+            Problem::Wrong(format!("{:.80} is not a complete address", typed.trim())),
+        ),
+        _ => Ok(typed),
+    }
+}
+
 /// Nobody confirms a webhook, so only a test shows that its URL is right.
 async fn test_new_webhook(targets: &Targets<'_>, added: Target, done: Done) -> Done {
     let done = match targets.test(&id_of(&added)).await {
@@ -106,7 +116,7 @@ pub(crate) async fn change(
     let done = match fields.get("do") {
         "add" => {
             let new = NewTarget {
-                address: fields.get("address"),
+                address: complete(fields.get("address"))?,
                 format: fields.get("format"),
                 is_private: false,
             };
