@@ -20,6 +20,11 @@ pub fn install(server: &Server) {
     } else {
         copy_files(server);
     }
+    log_to_a_file(server);
+}
+
+/// Makes the node write its log to the file that [`log`] reads. The package may be installed later.
+pub fn log_to_a_file(server: &Server) {
     server.must("mkdir /etc/systemd/system/holdfast.service.d");
     // A test starts the node more often than systemd allows: five times in ten seconds.
     let log = format!(

@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ fn the_role_adds_portal_and_certificate_to_a_cluster_and_then_changes_nothing() 
         }
         need_programs(&["ansible-playbook"]);
         let debians = Path::new("/usr/bin/ansible-playbook");
-        let newest = cache().join("ansible/bin/ansible-playbook");
+        let newest = newest();
 
         play(&newest, home, &json!({})).expect("a cluster");
 
@@ -75,22 +75,18 @@ fn the_role_adds_portal_and_certificate_to_a_cluster_and_then_changes_nothing() 
     });
 }
 
-/// Gives the machines the package's files and their names, and lets Ansible reach them.
+/// Gives the machines the package's files and their names.
 fn prepare(servers: &[Server], home: &Path) -> Zone {
     fs::write(home.join("package"), "").expect("a file");
-    fs::write(home.join("ssh"), SSH).expect("a file");
-    fs::set_permissions(home.join("ssh"), Permissions::from_mode(0o755)).expect("its mode");
-    let mut records = String::new();
-    for (server, [node, exchanger]) in servers.iter().zip(NAMES) {
+    let mut records = connect(servers, home);
+    for (server, [_, exchanger]) in servers.iter().zip(NAMES) {
         package::install(server);
         server.must(&format!(
             "rm -f /etc/resolv.conf; echo nameserver {OUTSIDE} >/etc/resolv.conf"
         ));
-        for name in [node, exchanger, "portal"] {
+        for name in [exchanger, "portal"] {
             records += &format!("{name}.holdfast.example. A {}\n", server.address());
         }
-        let host = home.join(format!("{node}.holdfast.example"));
-        fs::write(host, server.first_process().to_string()).expect("a file");
     }
     have_address(OUTSIDE.into());
     let zone = Zone::at((OUTSIDE, 53).into(), Duration::from_secs(60));
@@ -98,17 +94,35 @@ fn prepare(servers: &[Server], home: &Path) -> Zone {
     zone
 }
 
-/// Runs the playbook. Returns its output; the error has it too.
-fn play(program: &Path, home: &Path, variables: &Value) -> Result<String, String> {
-    let surroundings = json!({
+/// Lets Ansible reach the machines. Returns the DNS records of the inventory's hosts.
+pub(super) fn connect(servers: &[Server], home: &Path) -> String {
+    fs::write(home.join("ssh"), SSH).expect("a file");
+    fs::set_permissions(home.join("ssh"), Permissions::from_mode(0o755)).expect("its mode");
+    let records = servers.iter().zip(NAMES).map(|(server, [node, _])| {
+        let host = format!("{node}.holdfast.example");
+        fs::write(home.join(&host), server.first_process().to_string()).expect("a file");
+        format!("{host}. A {}\n", server.address())
+    });
+    Vec::from_iter(records).concat()
+}
+
+pub(super) fn newest() -> PathBuf {
+    cache().join("ansible/bin/ansible-playbook")
+}
+
+/// Runs the playbook. Returns its output; the error has it too. It installs nothing, unless the variables name a package.
+pub(super) fn play(program: &Path, home: &Path, variables: &Value) -> Result<String, String> {
+    let mut surroundings = json!({
         "ansible_become": false,
         "ansible_pipelining": true,
         "ansible_python_interpreter": "/usr/bin/python3",
         "ansible_ssh_executable": home.join("ssh"),
         "ansible_ssh_transfer_method": "piped",
         "holdfast_package": home.join("package"),
-        "holdfast_install": "true",
     });
+    if variables.get("holdfast_package").is_none() {
+        surroundings["holdfast_install"] = "true".into();
+    }
     let ran = Command::new(program)
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../ops/ansible"))
         .args(["-i", "inventory.yml", "site.yml"])

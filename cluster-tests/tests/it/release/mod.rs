@@ -11,3 +11,4 @@ mod preinst;
 mod refused_mail;
 mod stored_data;
 pub(crate) mod upgrade;
+mod upgrade_page;
