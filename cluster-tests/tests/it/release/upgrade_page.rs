@@ -236,11 +236,11 @@ fn serve_customers_during(mut internet: Internet, servers: &[Server], upgrade: i
         let domain = program.get("/api/v1/domains/example.org").json();
         assert!(domain["queued"].as_u64() >= Some(20), "{domain}");
         let browser = portal().sign_in(CUSTOMER, password.trim());
-        assert_eq!(browser.get("/domains/example.org").code, 200);
+        assert_eq!(browser.get("/d/example.org").code, 200);
     }
 
     internet.primary.come_up();
-    enter(first, "holdfast domain check example.org");
+    first.run("holdfast domain check example.org");
     assert_each_arrives_once(&sent, [&internet.primary, &shop]);
     // A single node accepts no mail while it is stopped.
     let deferred = Vec::from_iter(sent.iter().filter_map(|answer| answer.as_ref().err()));
