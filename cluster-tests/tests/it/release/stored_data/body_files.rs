@@ -1,10 +1,13 @@
-//! What a node's data directory shows of the move of its bodies from RocksDB into segment files.
+//! What a node's data directory shows of its segment files, and of the move of its bodies from RocksDB into them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+
+/// A chunk in a segment begins at a multiple of this, and so does a hole.
+const BLOCK_BYTES: usize = 4096;
 
 /// What a node must not change while it waits for its cluster's conversion.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,6 +38,29 @@ pub(super) fn wait_until_moved(sandbox: &Sandbox, node: &str) {
         log.contains("all bodies are in segment files")
             .then_some(())
     });
+    assert_only_segments(sandbox, node);
+}
+
+/// The node has several segments. In one of them, the hole of a deleted body is before a body that has stayed.
+pub(super) fn assert_segments_with_hole(sandbox: &Sandbox, node: &str) {
+    assert_only_segments(sandbox, node);
+    let bodies = sandbox.node(node).data_dir.join("bodies");
+    let is_hole = |block: &[u8]| block.iter().all(|byte| *byte == 0);
+    let has_hole = |name: &String| {
+        let content = fs::read(bodies.join(name)).expect("a segment");
+        let mut from_hole = content
+            .chunks(BLOCK_BYTES)
+            .skip_while(|block| !is_hole(block));
+        from_hole.any(|block| !is_hole(block))
+    };
+    let names = file_names(&bodies);
+    assert!(
+        names.len() > 1 && names.iter().any(has_hole),
+        "{node}: {names:?}"
+    );
+}
+
+fn assert_only_segments(sandbox: &Sandbox, node: &str) {
     let names = file_names(&sandbox.node(node).data_dir.join("bodies"));
     let has_only_segments = names.iter().all(|name| name.ends_with(".segment"));
     assert!(has_only_segments && !names.is_empty(), "{node}: {names:?}");

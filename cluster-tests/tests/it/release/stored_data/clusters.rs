@@ -6,7 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, apart, wait_for};
 use holdfast_cluster_tests::story::{pass, send};
 
 use super::DOMAIN;
-use super::body_files::{BodyFiles, wait_until_moved};
+use super::body_files::{BodyFiles, assert_segments_with_hole, wait_until_moved};
 use super::recording::{RecordedState, Recording};
 use crate::release::upgrade::old_binary;
 
@@ -53,6 +53,26 @@ fn a_cluster_of_level_9_opens_whole() {
 #[ignore = "needs ops/test"]
 fn a_cluster_of_level_10_opens_whole() {
     apart(|| open("0.6.0"));
+}
+
+#[test]
+#[ignore = "needs ops/test"]
+fn a_cluster_of_level_11_opens_whole() {
+    apart(|| {
+        let recording = Recording::unpack("0.7.0");
+        for name in recording.sandbox.names() {
+            assert_segments_with_hole(&recording.sandbox, &name);
+        }
+        // The checks of these fields pass if a manifest lacks them, as the older ones do.
+        let manifest = &recording.manifest;
+        assert_eq!(manifest.sender_entries.len(), 5);
+        assert_eq!(manifest.audit_entries.len(), 2);
+        let counts = manifest.freed_quota.as_ref().expect("a deleted message");
+        assert_eq!(counts["held_messages"], 2);
+        assert_eq!(counts["quota_used_messages"], 1);
+        open_cluster(recording);
+        restore_backup(Recording::unpack("0.7.0"));
+    });
 }
 
 #[test]
@@ -150,8 +170,10 @@ fn open_cluster(mut recording: Recording) {
         sandbox.restart(&name);
     }
     sandbox.wait_until_healthy();
-    for name in sandbox.names() {
-        wait_until_moved(sandbox, &name);
+    if !recording.manifest.has_segments {
+        for name in sandbox.names() {
+            wait_until_moved(sandbox, &name);
+        }
     }
     // At the previous level, the new node joins before finalizing has rewritten the old rows.
     sandbox.add_beside("n4", "n1");
@@ -170,6 +192,7 @@ fn open_cluster(mut recording: Recording) {
 
     recording.check_customer();
     recording.check_provider();
+    recording.check_sender_list();
     recording.deliver_all();
     recording.check_equal_states();
 }
@@ -189,12 +212,14 @@ fn check_reports(recording: &Recording) {
 }
 
 fn restore_backup(mut recording: Recording) {
-    // A restore uses the machine's clock. By that clock, deleted mail and bounces have expired long ago.
+    // A restore uses the machine's clock. By that clock, deleted mail, bounces and temporary blocks have expired long ago.
     fs::remove_file(recording.file("clock")).expect("a clock's file");
     let manifest = &mut recording.manifest;
     let messages = &mut manifest.messages;
     messages.retain(|message| message.in_backup && message.state != RecordedState::Deleted);
     manifest.bounces_to.clear();
+    let entries = &mut manifest.sender_entries;
+    entries.retain(|entry| entry["until"].is_null());
 
     let backup = recording.file("backup");
     let backup = backup.to_str().expect("a path");
@@ -204,6 +229,7 @@ fn restore_backup(mut recording: Recording) {
     sandbox.restart("n1");
     wait_for("the restored cluster", || sandbox.leader());
     recording.check_customer();
+    recording.check_sender_list();
     recording.deliver_all();
 }
 

@@ -4,8 +4,8 @@
 //! never change, and their keys protect nothing. A file is named by its version. Two releases are 0.1.0, so their names
 //! add the feature level.
 //!
-//! `ops/dev/record-release` writes the files in `clusters/` there. `BLESS=1 ops/upgrade-from REV` adds that of a new
-//! release, which then needs its test in `clusters.rs`.
+//! `ops/dev/record-release` writes the files in `clusters/` there, and with `--one-node` the others. A new release's
+//! files then need their tests in `clusters.rs` and `one_node.rs`.
 
 mod body_files;
 mod clusters;

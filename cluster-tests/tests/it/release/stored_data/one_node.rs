@@ -8,7 +8,7 @@ use holdfast_cluster_tests::harness::{Sandbox, Unpacked, apart, wait_for};
 use holdfast_cluster_tests::story::{Mailbox, Received, Web, offer, send};
 use serde_json::json;
 
-use super::body_files::wait_until_moved;
+use super::body_files::{assert_segments_with_hole, wait_until_moved};
 use super::{ACCOUNT, DOMAIN, PASSWORD};
 use crate::release::upgrade::{PREPARE_DOWNGRADE, UNKNOWN_FAMILY, old_binary};
 
@@ -17,7 +17,7 @@ const OTHER: &str = "other.test";
 const BOB: &str = "bob@sender.test";
 
 /// The lines of each message that is queued for [`DOMAIN`]. The node restarted after half of them, so some are in
-/// RocksDB's tables and blob files, and the others only in its log.
+/// RocksDB's tables, and the others only in its log. From 0.7.0 on, each half has a segment file.
 const LINES: [usize; 6] = [1, 100, 20_000, 1, 100, 20_000];
 
 #[test]
@@ -60,6 +60,12 @@ fn format_6_opens_whole() {
 #[ignore = "needs ops/test"]
 fn format_7_opens_whole() {
     apart(|| read(&stored("0.6.0")));
+}
+
+#[test]
+#[ignore = "needs ops/test"]
+fn format_8_opens_whole() {
+    apart(|| read_segments(&stored("0.7.0")));
 }
 
 /// The node has the only copy of each message, so no repair can hide a loss.
@@ -133,7 +139,16 @@ fn message(number: usize, lines: usize) -> String {
     format!("From: <{BOB}>\r\nSubject: {number}\r\n\r\n{text}")
 }
 
+/// Opens an archive of a release that kept its bodies in RocksDB.
 fn read(archive: &Path) {
+    open(archive, |sandbox| wait_until_moved(sandbox, "n1"));
+}
+
+fn read_segments(archive: &Path) {
+    open(archive, |sandbox| assert_segments_with_hole(sandbox, "n1"));
+}
+
+fn open(archive: &Path, check_bodies: impl FnOnce(&Sandbox)) {
     let unpacked = Unpacked::from_archive(archive);
     let (primary, other) = (Mailbox::new(), Mailbox::new());
     let sandbox = unpacked.start(DOMAIN, primary.address());
@@ -148,7 +163,7 @@ fn read(archive: &Path) {
     let portal = Web::new(node.portal.expect("a portal"));
     assert!(portal.send_form("/sign-in", &fields).cookie().is_some());
 
-    wait_until_moved(&sandbox, "n1");
+    check_bodies(&sandbox);
     sandbox.must("n1", &["cluster", "finalize-upgrade"]);
     deliver_all(&sandbox, primary, other, &[]);
 }

@@ -6,22 +6,32 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster_tests::harness::{Sandbox, Unpacked, wait_for};
-use holdfast_cluster_tests::story::{Web, pass};
+use holdfast_cluster_tests::story::{Web, offer, pass};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::servers::RecordedServers;
 use super::{ACCOUNT, DOMAIN, PASSWORD};
 
+/// Fields of a JSON object that the release has printed. A later release may add others.
+pub(super) type RecordedFields = BTreeMap<String, Value>;
+
 #[derive(Deserialize)]
 pub(super) struct Manifest {
     pub(super) level: u64,
     pub(super) messages: Vec<RecordedMessage>,
     pub(super) bounces_to: Vec<String>,
+    #[serde(default)]
+    pub(super) has_segments: bool,
+    #[serde(default)]
+    pub(super) sender_entries: Vec<RecordedFields>,
+    #[serde(default)]
+    pub(super) audit_entries: Vec<RecordedFields>,
+    pub(super) freed_quota: Option<RecordedFields>,
     servers: Vec<SocketAddr>,
     account_token: String,
     operator_token: Option<String>,
-    bill: BTreeMap<String, Value>,
+    bill: RecordedFields,
     listed: BTreeMap<String, Vec<String>>,
 }
 
@@ -107,6 +117,37 @@ impl Recording {
         ]);
     }
 
+    /// The sender list has its entries, and a blocked address is rejected.
+    pub(super) fn check_sender_list(&self) {
+        let entries = &self.manifest.sender_entries;
+        self.check_printed(&["sender", "list"], entries);
+        let (node, to) = (self.sandbox.node("n1").smtp, format!("joe@{DOMAIN}"));
+        for entry in entries {
+            let sender = entry["entry"].as_str().expect("a sender");
+            if entry["action"] == "block" && sender.contains('@') {
+                let answer = wait_for(&format!("the rejection of {sender}"), || {
+                    Some(offer(node, sender, &to, 100)).filter(|answer| answer.code == 550)
+                });
+                assert!(answer.text.contains(sender), "{answer:?}");
+            }
+        }
+    }
+
+    /// The command prints an object for each of `recorded`, with the same values in those fields.
+    fn check_printed(&self, command: &[&str], recorded: &[RecordedFields]) {
+        for fields in recorded {
+            let output = self.output_of(command);
+            let mut printed = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
+            let is_printed = printed.any(|object| {
+                let object = object.expect("JSON");
+                fields
+                    .iter()
+                    .all(|(field, value)| object.get(field) == Some(value))
+            });
+            assert!(is_printed, "{command:?} lacks {fields:?}: {output}");
+        }
+    }
+
     /// Checks what a restore deletes, or what has expired by the time of a restore.
     pub(super) fn check_provider(&self) {
         if let Some(token) = &self.manifest.operator_token {
@@ -122,6 +163,12 @@ impl Recording {
             ("brand", &["brand"]),
             ("audit", &["audit"]),
         ]);
+        self.check_printed(&["audit"], &self.manifest.audit_entries);
+        if let Some(counts) = &self.manifest.freed_quota {
+            let domain = counts["name"].as_str().expect("a domain");
+            let recorded = self.manifest.freed_quota.as_slice();
+            self.check_printed(&["domain", "show", domain], recorded);
+        }
         let month = self.manifest.bill["month"].as_str().expect("a month");
         let command = ["usage", "--month", month, "--domain", DOMAIN];
         let usage = self.sandbox.must("n1", &command);
