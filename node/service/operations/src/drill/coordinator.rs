@@ -8,16 +8,16 @@ use holdfast_cluster::random_id;
 use holdfast_context::{Cluster, LEASE_TTL};
 use holdfast_ledger::members::drill::{DRILL_DOMAIN, Drill, DrillEvent, DrillKind, DrillReport};
 use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, query};
-use holdfast_mail::{Address, Domain, MessageId, NodeId};
+use holdfast_mail::{Address, Domain, MessageId, NodeId, mutant};
 use holdfast_net::dns::Resolver;
-use holdfast_system::spawn;
+use holdfast_system::{select, spawn};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{DRILL_LEASE, plan};
+use super::{DRILL_LEASE, has_ended, plan};
 use crate::drill::canary::CanarySender;
 use crate::drill::tally::{Tally, Timeline};
 
@@ -86,11 +86,12 @@ impl Coordinator {
     }
 
     pub(super) async fn run(mut self) {
-        let report = match self.prepare().await {
-            Ok(to) => self.run_phases(to).await,
-            Err(why) => {
-                self.timeline.stopped = Some(format!("nothing failed: {why}"));
-                self.tally().report(&[], &self.timeline)
+        let id = self.drill.id;
+        let ended = ended_by_another_node(self.cluster.clone(), id);
+        let report = select! {
+            report = self.measure() => report,
+            () = ended, if !mutant("ended-drill-goes-on") => {
+                return tracing::info!(drill = %id, "another node has ended the drill");
             }
         };
         let stored = async { while self.noting.join_next().await.is_some() {} };
@@ -102,6 +103,16 @@ impl Coordinator {
             report.why
         );
         end(&self.cluster, &self.drill, report).await;
+    }
+
+    async fn measure(&mut self) -> DrillReport {
+        match self.prepare().await {
+            Ok(to) => self.run_phases(to).await,
+            Err(why) => {
+                self.timeline.stopped = Some(format!("nothing failed: {why}"));
+                self.tally().report(&[], &self.timeline)
+            }
+        }
     }
 
     /// Makes the domain for the canaries. Returns their recipient.
@@ -175,7 +186,7 @@ impl Coordinator {
             began: self.began,
             tally: self.tally.clone(),
         };
-        let sending = spawn(sender.run(self.drill.plan.rate, stop.clone()));
+        let sending = AbortOnDropHandle::new(spawn(sender.run(self.drill.plan.rate, stop.clone())));
         match self.warm_up().await {
             Ok(()) => {
                 self.simulate_failure().await;
@@ -462,6 +473,14 @@ impl Coordinator {
     }
 }
 
+/// Returns when the drill has a report. The leader writes one if the coordinator is cut off, and the next drill may begin
+/// then. Its canaries have the same domain, so the old coordinator must not go on.
+async fn ended_by_another_node(cluster: Cluster, id: MessageId) {
+    while !has_ended(&cluster, id) {
+        sleep(ASK_EVERY).await;
+    }
+}
+
 /// Returns the name of the first of these nodes that stops answering.
 async fn first_silent(cluster: Cluster, nodes: Vec<(NodeId, String)>) -> String {
     let mut silences = vec![0_u32; nodes.len()];
@@ -517,6 +536,11 @@ pub(super) async fn end(cluster: &Cluster, drill: &Drill, report: DrillReport) {
         false
     };
     propose(Command::EndDrill { id, report }).await;
+    // A node that was cut off can come here when the domain has the canaries of the next drill.
+    cluster.read_barrier().await;
+    if (cluster.drill_under_way()).is_ok_and(|open| open.is_some_and(|open| open.id != id)) {
+        return;
+    }
     let Ok(domain) = Domain::parse(DRILL_DOMAIN) else {
         return;
     };

@@ -115,6 +115,12 @@ pub fn run(
     })
 }
 
+/// Whether the drill has its report. If the state cannot be read, the scheduler logs that.
+fn has_ended(cluster: &Cluster, id: MessageId) -> bool {
+    let known = drills(&cluster.view()).unwrap_or_default();
+    known.iter().any(|it| it.id == id && it.report.is_some())
+}
+
 impl DrillScheduler {
     async fn poll(&mut self) -> Result<(), KvError> {
         let view = self.cluster.view();

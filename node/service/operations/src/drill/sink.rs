@@ -11,7 +11,7 @@ use holdfast_cluster::now;
 use holdfast_cluster_proto::Receipt;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
-use holdfast_mail::MessageId;
+use holdfast_mail::{MessageId, mutant};
 use holdfast_net::TcpConnection;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
@@ -98,7 +98,10 @@ impl SessionHandler for CanarySession {
             }
             Question::Message => {
                 let content = std::mem::take(&mut self.content);
-                if let Some((drill, canary)) = canary(&content) {
+                // A node keeps the receipts of one drill, so a late canary would replace those of the next.
+                if let Some((drill, canary)) = canary(&content)
+                    && (!super::has_ended(&self.cluster, drill) || mutant("ended-drill-goes-on"))
+                {
                     let at_ms = now().0;
                     let receipt = Receipt { canary, at_ms };
                     self.cluster.fault_injector().received(drill, receipt);
