@@ -103,7 +103,12 @@ impl Staff {
                 .ok_or("the page lacks a code")?;
             let entered = self.enter(&web, person, code)?;
             let inbox = web.with_cookie(entered.cookie().ok_or("the code was refused")?);
-            let key = get(&inbox, "/inbox")?.field("key")?;
+            let list = get(&inbox, "/inbox")?;
+            // An earlier attempt has confirmed, and its answer was lost. Otherwise no link comes, which fails the test.
+            if list.code == 200 && !list.body.contains("/inbox/private-address") {
+                return Ok(());
+            }
+            let key = list.field("key")?;
             let fields = [("key", &key[..]), ("private", &self.private(person))];
             answered(inbox.try_send_form("/inbox/private-address", &fields)?).map(drop)
         });
