@@ -35,6 +35,11 @@ fn at_a_terminal_a_bounce_and_a_purge_ask_first_also_for_a_named_message() {
     for line in ["holdfast mail bounce ID --queued", "holdfast mail purge ID"] {
         stage.enter("no page", line);
         assert!(stage.said.contains("Type yes"), "{line}: {}", stage.said);
+        // The refused notification changes the message's fate, and a command spares what has changed since its question.
+        wait_for("the end of the notification", || {
+            let bounced = stage.lines(&["mail", "list", "--bounced"]);
+            bounced.is_empty().then_some(())
+        });
     }
     assert!(stage.lines(&["mail", "list", "--finished"]).is_empty());
 }
