@@ -134,8 +134,12 @@ pub(super) async fn run(
     };
     let is_final = matches!(how, "bounce" | "discard" | "purge");
     let must_ask = !which.yes && (which.ids.is_empty() || is_final);
-    if must_ask && !which.dry_run && !is_confirmed(client, &mut asked).await? {
-        return output.line("Nothing was changed.");
+    let mut announced = 0;
+    if must_ask && !which.dry_run {
+        let Some(messages) = confirmed_messages(client, &mut asked).await? else {
+            return output.line("Nothing was changed.");
+        };
+        announced = messages;
     }
     let reply = dispose(client, asked).await?;
     if output.is_json() {
@@ -160,6 +164,7 @@ pub(super) async fn run(
     let left = left_out(&reply) + &shared(how, &reply);
     if reply.messages == 0 && !which.ids.is_empty() {
         let why = match left.trim_start() {
+            "" if announced > 0 => "the state of the mail has changed since the question",
             "" => why_none(how, &decision),
             left => left,
         };
@@ -264,10 +269,11 @@ fn late_transfers(reply: &MailDisposeReply) -> Vec<String> {
 }
 
 /// Counts the mail in a dry run, and asks for confirmation. Narrows `asked`, so that later mail is not affected.
-async fn is_confirmed(
+/// Returns `None` if the answer is no.
+async fn confirmed_messages(
     client: &mut Client,
     asked: &mut MailDisposeRequest,
-) -> Result<bool, Failure> {
+) -> Result<Option<u64>, Failure> {
     let look = MailDisposeRequest {
         dry_run: true,
         ..asked.clone()
@@ -286,7 +292,7 @@ async fn is_confirmed(
     }
     // A script that selects by a filter must fail at its first run, and not at the first one that finds mail.
     if reply.messages == 0 && (!asked.ids.is_empty() || confirm::is_at_a_terminal()) {
-        return Ok(true);
+        return Ok(Some(0));
     }
     let consequence = match asked.how.as_str() {
         "delete" => " Deleted mail can be restored within 24 hours.",
@@ -302,11 +308,9 @@ async fn is_confirmed(
     };
     let size = output::bytes(reply.bytes);
     let question = format!("{count}, {size}, will be {done}.{consequence}");
-    confirm::confirmed(
-        &format!("no mail was {done}"),
-        &question,
-        confirm::Stake::Mail,
-    )
+    let failed = format!("no mail was {done}");
+    let is_confirmed = confirm::confirmed(&failed, &question, confirm::Stake::Mail)?;
+    Ok(is_confirmed.then_some(reply.messages))
 }
 
 /// The domains of the selected mail, and some of its senders and recipients.

@@ -1,6 +1,8 @@
 //! A mistaken change of a lifetime or a list costs no mail.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
@@ -289,4 +291,31 @@ fn a_slip_neither_purges_a_former_customers_mail_nor_shortens_a_month_to_a_minut
         operator.json("mail list --finished --domain a.example")["id"],
         id
     );
+}
+
+#[test]
+fn mail_that_changes_between_the_question_and_the_answer_is_spared_with_that_reason() {
+    let operator = Operator::start("question");
+    assert_eq!(operator.answer_for("joe"), "250");
+    let listed = operator.json("mail list");
+    let id = listed["id"].as_str().expect("an id");
+    let (program, file) = (env!("CARGO_BIN_EXE_holdfast"), operator.0.file.display());
+    let line = format!("'{program}' mail bounce {id} --queued --config '{file}'");
+    let mut terminal = Command::new("script")
+        .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("script(1) runs");
+    let mut screen = BufReader::new(terminal.stdout.as_mut().expect("a screen"));
+    let mut question = Vec::new();
+    while !question.ends_with(b"Type yes:") {
+        let read = screen.read_until(b':', &mut question).expect("text");
+        assert!(read > 0, "{}", text(&question));
+    }
+    operator.says(&format!("mail delete {id}"), 0, "1 message");
+    let mut keys = terminal.stdin.take().expect("a keyboard");
+    keys.write_all(b"yes\n").expect("written");
+    let ended = terminal.wait_with_output().expect("its end");
+    says(&ended, 6, "has changed since the question");
 }
