@@ -23,6 +23,7 @@ alias.test. MX 10 mail.alias.test.
 mail.alias.test. A 192.0.2.25
 all.test. MX 10 host.test.
 parked.test. MX 10 host.test.
+gone.test. MX 10 host.test.
 late.test. MX 10 n1.holdfast.test.
 elsewhere.test. MX 10 filter.test.
 elsewhere.test. MX 15 host.test.
@@ -289,6 +290,14 @@ fn a_list_without_its_feed_is_noticed(hoster: &Hoster, hook: &Hook) {
     );
     sandbox.must("n2", &["domain", "feeds", "--end-for", "shop.test"]);
     assert!(!is_outdated("shop.test"));
+    let add = ["domain", "add", "gone.test", "--primary", "mx"];
+    sandbox.must("n2", &add);
+    sandbox.ask("n2", &["domain", "check", "gone.test"]);
+    let (_, planned) = hoster.sync(&["--dry-run"]);
+    assert!(
+        planned.contains("gone.test is not in the feed"),
+        "{planned}"
+    );
 
     for _ in 0..2 {
         pass(sandbox, "25h");

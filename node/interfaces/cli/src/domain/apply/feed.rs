@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use holdfast_admin_proto::{DomainFeedReply, DomainFeedRequest, Empty, FeedRunRequest};
 use holdfast_mail::Domain;
+use holdfast_operations::domains::by_primary::PrimarySelector;
 use holdfast_operations::domains::explain::primary_text;
 use holdfast_operations::domains::names::parse_primary;
 use holdfast_operations::domains::settings::RECIPIENTS_MAX;
@@ -40,6 +41,7 @@ pub(super) async fn run(
             .exit(Exit::Usage)
             .fix("name the server that the feed is from: --primary mail.example.org")
     })?;
+    let server = PrimarySelector::HostAndPort(primary.clone());
     let primary = primary_text(&primary);
     let feed = Arc::new(read(file)?);
     let client = client::connect(global).await?;
@@ -74,7 +76,7 @@ pub(super) async fn run(
     }
     stopped?;
     if asked.dry_run {
-        print_departed(&client, &feed, &primary, output).await?;
+        print_departed(&client, &feed, &server, output).await?;
     } else {
         record_run(client, &primary, in_sync).await?;
     }
@@ -252,10 +254,13 @@ fn print_domain(
 async fn print_departed(
     client: &Client,
     feed: &Feed,
-    primary: &str,
+    server: &PrimarySelector,
     output: Output,
 ) -> Result<(), Failure> {
-    let of_primary = ExistingDomains::ask(client, |shown| shown.primary == primary).await?;
+    let of_primary = ExistingDomains::ask(client, |shown| {
+        server.matches_shown(&shown.primary, &shown.mx_server)
+    })
+    .await?;
     for domain in of_primary.names() {
         if !feed.declares(domain) {
             let name = domain.to_unicode();
