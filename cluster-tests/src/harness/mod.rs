@@ -40,7 +40,7 @@ pub use patience::{
 pub use primary::{Behaviour, Block, Point, Primary, Reply, Script, SmtpServer, Transaction, say};
 pub use probe::Page;
 pub use run::{Ailment, ClonedNode, DOMAINS, Image, Run};
-pub use sandbox::{Node, Sandbox, Unpacked, binary as node_binary, lacks};
+pub use sandbox::{Node, Sandbox, Unpacked, binary as node_binary, binary_with_failpoints, lacks};
 pub use sender::flood::{Flood, PESTS, Pest};
 pub use sender::letter::Letter;
 pub(crate) use sender::letter::{ANSWER, FULL, PRIVATE};

@@ -537,14 +537,15 @@ fn state_of(process: &Path) -> Option<String> {
     Some(state.to_owned())
 }
 
-/// The binary under test. It is in the nearest folder above this test's executable that has one.
+/// The binary under test.
 pub fn binary() -> PathBuf {
-    if let Some(path) = std::env::var_os(BINARY_VARIABLE) {
-        return path.into();
-    }
+    std::env::var_os(BINARY_VARIABLE).map_or_else(binary_with_failpoints, PathBuf::from)
+}
+
+/// The binary that was built with the tests. It is in the nearest folder above this test's executable that has one.
+pub fn binary_with_failpoints() -> PathBuf {
     let test = std::env::current_exe().expect("this test's path");
     let mut candidates = test.ancestors().map(|folder| folder.join("holdfast"));
-    candidates.find(|it| it.is_file()).unwrap_or_else(|| {
-        panic!("`holdfast` is not built: run the tests with `ops/test`, or set {BINARY_VARIABLE}")
-    })
+    let found = candidates.find(|it| it.is_file());
+    found.expect("`holdfast` is not built: run the tests with `ops/test`")
 }

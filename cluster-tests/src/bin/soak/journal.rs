@@ -16,7 +16,7 @@ const DIRTY: &str = "-dirty";
 pub(crate) struct Part {
     /// As `git describe --dirty` names it.
     pub(crate) version: String,
-    /// Cargo's profile.
+    /// Cargo's profile for the nodes.
     pub(crate) build: String,
     pub(crate) seed: u64,
     /// Only jobs whose names contain this text are run.

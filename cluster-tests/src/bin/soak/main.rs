@@ -27,6 +27,8 @@ use process::{Process, next_to_end};
 struct Soak {
     folder: PathBuf,
     part: Part,
+    /// Cargo's profile for the tests.
+    profile: String,
     begun: Instant,
     /// Also those that the filter leaves out.
     all_jobs: Vec<Job>,
@@ -37,11 +39,11 @@ struct Soak {
 }
 
 fn main() -> ExitCode {
-    let Some((time, folder, part)) = arguments() else {
-        eprintln!("usage: soak HOURS FOLDER SEED VERSION BUILD FILTER");
+    let Some((time, folder, part, profile)) = arguments() else {
+        eprintln!("usage: soak HOURS FOLDER SEED VERSION BUILD FILTER PROFILE");
         return ExitCode::from(2);
     };
-    match Soak::open(time, folder, part).and_then(Soak::run) {
+    match Soak::open(time, folder, part, profile).and_then(Soak::run) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -51,9 +53,9 @@ fn main() -> ExitCode {
     }
 }
 
-fn arguments() -> Option<(Duration, PathBuf, Part)> {
+fn arguments() -> Option<(Duration, PathBuf, Part, String)> {
     let words = Vec::from_iter(std::env::args().skip(1));
-    let [hours, folder, seed, version, build, filter] = words.try_into().ok()?;
+    let [hours, folder, seed, version, build, filter, profile] = words.try_into().ok()?;
     let time = Duration::try_from_secs_f64(hours.parse::<f64>().ok()? * 3600.0).ok()?;
     let part = Part {
         version,
@@ -61,11 +63,11 @@ fn arguments() -> Option<(Duration, PathBuf, Part)> {
         seed: seed.parse().ok()?,
         filter,
     };
-    Some((time, folder.into(), part))
+    Some((time, folder.into(), part, profile))
 }
 
 impl Soak {
-    fn open(time: Duration, folder: PathBuf, part: Part) -> io::Result<Self> {
+    fn open(time: Duration, folder: PathBuf, part: Part, profile: String) -> io::Result<Self> {
         let all_jobs = Job::all(&folder)?;
         let mut jobs = all_jobs.clone();
         jobs.retain(|job| job.name().contains(&part.filter));
@@ -85,6 +87,7 @@ impl Soak {
         Ok(Self {
             folder,
             part,
+            profile,
             begun: Instant::now(),
             all_jobs,
             plan,
@@ -128,7 +131,7 @@ impl Soak {
                 let Some(trial) = next(self, &Vec::from_iter(begun.map(|it| &it.job))) else {
                     break;
                 };
-                running.push(Process::begin(trial, part, &self.folder, &self.part.build)?);
+                running.push(Process::begin(trial, part, &self.folder, &self.profile)?);
             }
             let Some((process, how)) = next_to_end(&mut running)? else {
                 break;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use holdfast_cluster_tests::harness::{
-    DISK_BYTES, PATIENCE, Run, in_its_own_world, node_binary, wait_for,
+    DISK_BYTES, PATIENCE, Run, binary_with_failpoints, in_its_own_world, wait_for,
 };
 use holdfast_cluster_tests::history::Fault;
 use holdfast_cluster_tests::random::Random;
@@ -85,7 +85,8 @@ const DEAD_FOR: Duration = Duration::from_secs(3);
 
 /// Starts a killed node that stops at `failpoint`: a step, `*`, and how often the node passes it before.
 pub(crate) fn restart_with(run: &mut Run, node: &str, failpoint: String) {
-    run.restart_as(node, &node_binary(), &[("HOLDFAST_FAILPOINT", failpoint)]);
+    let variables = [("HOLDFAST_FAILPOINT", failpoint)];
+    run.restart_as(node, &binary_with_failpoints(), &variables);
 }
 
 #[test]
