@@ -1,9 +1,20 @@
 //! The one reader and writer of CSV (RFC 4180), for lists of recipients and people, domain files and exports.
 
-use csv::{ReaderBuilder, StringRecord, Terminator, WriterBuilder};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{Cursor, SeekFrom};
+
+use csv::{Position, Reader, ReaderBuilder, StringRecord, Terminator, WriterBuilder};
 
 /// The command-line clients of databases separate cells with `|`.
 pub const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
+
+type TextReader = Reader<Cursor<String>>;
+
+thread_local! {
+    /// One reader for each separator. Lists are split row by row, and building a reader costs as much as reading many rows.
+    static READERS: RefCell<BTreeMap<char, TextReader>> = RefCell::default();
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct CsvRow {
@@ -24,13 +35,25 @@ pub fn separator_of(titles: &str) -> char {
 
 /// The rows of a text whose lines end with LF, without its empty lines. `separator` is one of [`SEPARATORS`].
 pub fn rows(text: &str, separator: char) -> Vec<CsvRow> {
-    let text = without_spaces_around_quotes(text, separator);
-    let mut reader = ReaderBuilder::new()
-        .has_headers(false)
-        .flexible(true)
-        .delimiter(separator as u8)
-        .buffer_capacity(text.len().clamp(1, 8192))
-        .from_reader(text.as_bytes());
+    READERS.with_borrow_mut(|readers| {
+        let reader = readers.entry(separator).or_insert_with(|| {
+            ReaderBuilder::new()
+                .has_headers(false)
+                .flexible(true)
+                .delimiter(separator as u8)
+                .from_reader(Cursor::default())
+        });
+        reader
+            .seek_raw(SeekFrom::Start(0), Position::new())
+            .expect("seeking in memory cannot fail");
+        *reader.get_mut() = Cursor::new(without_spaces_around_quotes(text, separator));
+        let rows = read_rows(reader);
+        *reader.get_mut() = Cursor::default();
+        rows
+    })
+}
+
+fn read_rows(reader: &mut TextReader) -> Vec<CsvRow> {
     let mut rows = Vec::new();
     let mut record = StringRecord::new();
     loop {
@@ -39,6 +62,7 @@ pub fn rows(text: &str, separator: char) -> Vec<CsvRow> {
         if !reader.read_record(&mut record).unwrap_or(false) {
             return rows;
         }
+        let text = reader.get_ref().get_ref();
         let read = &text[before.byte() as usize..reader.position().byte() as usize];
         let written = read.trim_start_matches('\n');
         rows.push(CsvRow {
