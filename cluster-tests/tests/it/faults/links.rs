@@ -18,7 +18,7 @@ const ACCEPTS_WITHIN: Duration = Duration::from_secs(30);
 const REFUSED: i32 = 5;
 
 #[test]
-#[ignore = "needs root"]
+#[ignore = "only ops/soak runs it: CI simulates it; needs root"]
 fn bad_links_are_named_and_a_majority_that_can_talk_accepts_mail() {
     in_its_own_world(|| {
         let mut run = Run::with_names_without_relays(3);

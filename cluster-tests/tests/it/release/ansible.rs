@@ -27,7 +27,7 @@ exec nsenter --target "$(cat "$HOME/$1")" --all -- env -i PATH=/usr/sbin:/usr/bi
 "#;
 
 #[test]
-#[ignore = "needs systemd; needs root"]
+#[ignore = "only ops/soak runs it: it takes 5 minutes; needs systemd; needs root"]
 fn the_role_adds_portal_and_certificate_to_a_cluster_and_then_changes_nothing() {
     in_its_own_world(|| {
         let _network = Network::new(3);

@@ -40,7 +40,7 @@ const NOTICES: [&str; 6] = [
 ];
 
 #[test]
-#[ignore = "needs root"]
+#[ignore = "only ops/soak runs it: it takes 5 minutes; needs root"]
 fn what_a_company_has_prepared_still_works_or_the_company_is_told() {
     in_its_own_world(|| {
         let mut company = Company::start(vec![
