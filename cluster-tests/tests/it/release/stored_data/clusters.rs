@@ -89,6 +89,12 @@ fn a_cluster_that_was_never_finalized_opens_whole() {
 
 #[test]
 #[ignore = "needs ops/test"]
+fn a_cluster_of_level_10_with_segments_opens_whole() {
+    apart(|| open("0.7.0-never-finalized"));
+}
+
+#[test]
+#[ignore = "needs ops/test"]
 fn a_cluster_whose_follower_missed_the_finalization_opens_whole() {
     apart(|| open("0.6.0-follower-at-level9"));
 }
