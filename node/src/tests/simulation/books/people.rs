@@ -6,6 +6,7 @@ use holdfast_cluster::simulation::Shared;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, State, query};
 use holdfast_operations::Person;
+use holdfast_operations::domains::recipients::Mode;
 use holdfast_operations::mail_action::{self, Action, Selection};
 use holdfast_operations::mail_search::{MailFilter, Rights, Search};
 use holdfast_system::random;
@@ -78,7 +79,9 @@ async fn set_up(cluster: &Cluster) -> bool {
         probation_ms: Some(pick(&[0, 8_000])),
         quota_messages: Some(40),
         keep_delivered_ms: Some(pick(&[0, 86_400_000])),
-        ..PolicyChange::default()
+        // By default, the nodes would accept almost nothing while the server is up.
+        defer: Some(false),
+        ..Mode::Any.change()
     };
     let domain = domain();
     propose(cluster, add).await
