@@ -3,7 +3,10 @@
 use std::thread::{ScopedJoinHandle, scope};
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Run, Session, Unfinished, apart, node_binary, wait_for};
+use holdfast_cluster_tests::harness::{
+    Run, Sandbox, Session, Unfinished, apart, node_binary, wait_for,
+};
+use holdfast_cluster_tests::story::Mailbox;
 
 use crate::ALWAYS_TRIED;
 
@@ -49,6 +52,26 @@ fn without_a_quorum_a_follower_defers_mail_and_it_is_never_delivered_later() {
             run,
             &[ALWAYS_TRIED, &["delivered although refused"]].concat(),
         );
+    });
+}
+
+/// The others may have drained the node while it was off.
+#[test]
+#[ignore = "needs ops/test"]
+fn a_node_that_starts_without_a_quorum_does_not_report_an_undrain() {
+    apart(|| {
+        let mut sandbox = Sandbox::start(3, "example.test", Mailbox::new().address());
+        for name in sandbox.names() {
+            sandbox.kill(&name);
+        }
+        sandbox.restart("n1");
+        wait_for("the node's status", || sandbox.status_of("n1"));
+        let undrain = ["node", "undrain", "n1"];
+        let asked = sandbox.ask("n1", &undrain);
+        assert!(!asked.status.success(), "{asked:?}");
+        sandbox.restart("n2");
+        wait_for("a leader", || sandbox.leader());
+        sandbox.set_up("n1", &undrain);
     });
 }
 
