@@ -64,7 +64,8 @@ pub(crate) struct Global {
     /// /run/holdfast/admin.sock]
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Connect to a node on another machine, at its admin.listen address [default: $HOLDFAST_NODE]
+    /// Connect to a node on another machine, at its admin.listen address [default: $HOLDFAST_NODE, then
+    /// the address in ~/.config/holdfast/node]
     #[arg(
         id = "remote_node",
         long = "node",

@@ -251,7 +251,8 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "keep-no",
         value: "TIME",
-        help: "How long the primary's rejection of a recipient is cached [unless set: 30m]",
+        help: "With `--unlisted reject`: how long the primary's rejection of a recipient is cached \
+               [unless set: 30m]",
         key: "keep_no_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.no_ms,
