@@ -157,10 +157,15 @@ fn every_form_survives_a_mistake_a_reload_and_an_old_page() {
         let mut sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &relay);
         let console = switch_on(&mut sandbox, "n1");
         add_account(&sandbox);
-        for subject in ["one", "two", "three"] {
+        let queue = |subject| {
             let sent = send(sandbox.node("n1").smtp, BOB, "former@example.test", subject);
             assert_eq!(sent.code, 250);
-        }
+        };
+        // The walk may bounce only mail without a sender, which is listed as dropped.
+        queue("bounced");
+        let bounce = ["mail", "bounce", "--domain", DOMAIN, "--queued", "--yes"];
+        sandbox.must("n1", &bounce);
+        ["one", "two", "three"].into_iter().for_each(queue);
         primary.has_only(&[JOE]);
         primary.come_up();
         sandbox.must("n1", &["mail", "deliver", "--domain", DOMAIN]);
