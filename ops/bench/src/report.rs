@@ -37,7 +37,10 @@ impl Rounds {
     }
 
     fn median(&self) -> f64 {
-        self.0.get(self.0.len() / 2).copied().unwrap_or(f64::NAN)
+        match self.0.len() {
+            0 => f64::NAN,
+            count => self.0[(count - 1) / 2].midpoint(self.0[count / 2]),
+        }
     }
 
     fn cell(&self) -> String {
@@ -200,6 +203,11 @@ mod tests {
         }
         let cells = "| 2.00 (1.00 to 4.00) | 3.00 (1.00 to 8.00) | 2.00 (0.50 to 3.00) |";
         assert!(report.table().ends_with(cells), "{}", report.table());
+    }
+
+    #[test]
+    fn the_median_of_two_rounds_is_between_them() {
+        assert_eq!(Rounds::new([7.0, 2.0].into_iter()).median(), 4.5);
     }
 
     #[test]
