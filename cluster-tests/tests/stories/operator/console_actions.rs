@@ -205,8 +205,23 @@ fn finds_why_it_waits(page: &Page<'_>) -> String {
 
 fn pauses_and_checks_the_domain(sandbox: &Sandbox, page: &Page<'_>, message: &str) {
     page.click("#whereabouts a[href^='/domains/']");
+    page.click("select[name=for] option[value='4h']");
+    // As if a card were gone in the next version of the page.
+    page.run("document.getElementById('live').prepend(document.createElement('hr'))");
+    let is_updated = || page.run("return document.querySelector('#live > hr') === null") == true;
+    wait_for("an update", || is_updated().then_some(()));
+    let chosen = page.run("return document.querySelector('select[name=for]').value");
+    assert_eq!(
+        chosen, "4h",
+        "an update has changed the length of the pause"
+    );
     page.press("Pause delivery");
     look(page, "paused", "Delivery was paused");
+    let moved = page.run(
+        "const top = () => document.getElementById('live').getBoundingClientRect().top; \
+         const before = top(); dropConfirmation(); return top() - before",
+    );
+    assert_eq!(moved, 0, "the buttons move when the confirmation goes");
     let listed = sandbox.ask("n1", &["mail", "list"]).stdout;
     let listed = String::from_utf8_lossy(&listed);
     assert!(listed.contains("delivery is paused"), "{listed}");

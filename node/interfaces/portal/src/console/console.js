@@ -10,17 +10,6 @@
   const warning = document.getElementById("stale");
   let isPaused = false;
 
-  // Changes only what differs, so that the focus and selected text stay.
-  const patch = (old, fresh) => {
-    // Whether details are open is the reader's choice.
-    if (old.nodeName === "DETAILS" && fresh.nodeName === "DETAILS") fresh.open = old.open;
-    if (old.isEqualNode(fresh)) return;
-    const isAlike = old.hasChildNodes() && old.cloneNode().isEqualNode(fresh.cloneNode());
-    if (!isAlike || old.childNodes.length !== fresh.childNodes.length) return old.replaceWith(fresh);
-    const parts = [...fresh.childNodes];
-    [...old.childNodes].forEach((part, at) => patch(part, parts[at]));
-  };
-
   // The headline that says what state the node, the domain or the drill is in.
   const state = (page) => page.querySelector("#live .banner h2")?.textContent;
 
@@ -34,7 +23,7 @@
     if (state(page) !== state(document)) dropConfirmation();
     for (const old of document.querySelectorAll("[data-live]")) {
       const fresh = page.getElementById(old.id);
-      if (fresh) patch(old, fresh);
+      if (fresh) update(old, fresh);
     }
     return "";
   };

@@ -26,6 +26,7 @@ const STYLE: &str = concat!(
 const SCRIPT: &str = concat!(
     include_str!("../web/time/time.js"),
     include_str!("../web/outcome/outcome.js"),
+    include_str!("../web/update.js"),
     include_str!("console.js")
 );
 

@@ -29,6 +29,7 @@ const STYLE: &str = concat!(
 const SCRIPT: &str = concat!(
     include_str!("../web/time/time.js"),
     include_str!("../web/outcome/outcome.js"),
+    include_str!("../web/update.js"),
     include_str!("live.js"),
     include_str!("../inbox/mail.js"),
     include_str!("../inbox/drafts.js")

@@ -1,9 +1,9 @@
 // Keeps the result of a form from being repeated or from growing old. The pages work without it.
 "use strict";
 
-// Removes the confirmation of the last form. An error stays.
+// Hides the confirmation of the last form. An error stays. The space stays too, so that no button moves during a click.
 function dropConfirmation() {
-  document.querySelector("#outcome[role=status]")?.remove();
+  document.querySelector("#outcome[role=status]")?.style.setProperty("visibility", "hidden");
 }
 
 (() => {
