@@ -65,7 +65,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
     /// Connect to a node on another machine, at its admin.listen address [default: $HOLDFAST_NODE, then
-    /// the address in ~/.config/holdfast/node]
+    /// the address in ~/.config/holdfast/node if no node runs on this machine]
     #[arg(
         id = "remote_node",
         long = "node",
