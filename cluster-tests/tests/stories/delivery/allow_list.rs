@@ -163,8 +163,10 @@ fn a_node_that_is_shut_out_passes_no_refusal_to_the_sender() {
         let give = |node, from, subject| send(sandbox.node(node).smtp, from, JOE, subject).code;
 
         let shut_out = primary.seen.lock().tries[0].clone();
-        for node in ["n1", "n2", "n3"] {
-            let is_shut_out = shut_out.starts_with(node);
+        // That node comes last. While its mail is queued, no node passes more mail of the same senders through.
+        let mut nodes = ["n1", "n2", "n3"].map(|node| (shut_out.starts_with(node), node));
+        nodes.sort_unstable();
+        for (is_shut_out, node) in nodes {
             assert_eq!(give(node, BOB, "two"), 250, "{node}");
             assert_eq!(
                 give(node, SPAMMER, "three"),
