@@ -281,24 +281,34 @@ fn an_operator_hears_once_of_a_server_that_is_down_and_a_program_once_for_each_d
 
         hook.wait_for("/json", "c.test is down");
         primary.come_up();
+        // Otherwise each domain would find the server at its own next probe, which is seconds later.
+        sandbox.must("n1", &["mail", "deliver", "--all"]);
         hook.wait_for("/json", "c.test is back");
+        hook.wait_for("/text", "has accepted");
         let subjects = |path| {
             let requests = hook.requests(path).into_iter();
             Vec::from_iter(requests.map(|it| it.body.lines().next().unwrap().to_owned()))
         };
-        assert_eq!(
-            subjects("/text"),
-            [
-                format!("{server} is down: 4 domains, 4 messages"),
-                format!("{server} is back: 4 domains, 4 messages"),
-                format!("{server} has accepted the queued mail: a.test, 1 message"),
-            ]
-        );
+        let told = subjects("/text");
+        let [down, back, report] = &told[..] else {
+            panic!("{told:?}");
+        };
+        assert_eq!(*down, format!("{server} is down: 4 domains, 4 messages"));
+        assert_eq!(*back, format!("{server} is back: 4 domains, 4 messages"));
+        // The first report has the domains whose time had come at one survey. The others wait for ten minutes.
+        let reported = [
+            "a.test, 1 message",
+            "2 domains, 2 messages",
+            "3 domains, 3 messages",
+        ];
+        let reported = reported.map(|it| format!("{server} has accepted the queued mail: {it}"));
+        assert!(reported.contains(report), "{report}");
         let events = hook.requests("/json");
         let down = events
             .iter()
             .filter(|it| it.json()["type"] == "server.down");
         assert_eq!(down.count(), domains.len());
+        hook.wait_for("/own", "is back");
         assert_eq!(subjects("/own")[0], "The mail server of a.test is down");
         let own = hook.requests("/own");
         assert!(own.iter().all(|it| !it.body.contains("b.test")), "{own:?}");
