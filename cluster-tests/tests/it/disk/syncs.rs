@@ -277,7 +277,9 @@ fn a_node_whose_syncs_take_long_holds_up_nobody_as_follower_or_leader() {
         run.wait_for_recovery(Fault::SlowDisk);
         run.wait_for_acknowledged(20);
         run.sandbox.wait_until_healthy();
-        // A successor must flush the leader's log within an election time-out. With this disk and this load it may not.
+        // A successor must flush the leader's log within an election time-out. With this disk it seldom does while
+        // mail arrives, and each attempt that fails leaves a burst of mail for the next one.
+        run.stop_sending();
         let transfer = ["cluster", "transfer-leader", &victim];
         wait_for("the slow node to lead", || {
             run.sandbox
@@ -286,6 +288,7 @@ fn a_node_whose_syncs_take_long_holds_up_nobody_as_follower_or_leader() {
                 .success()
                 .then_some(())
         });
+        run.send(6);
         run.wait_for_recovery(Fault::SlowDisk);
         run.wait_for_acknowledged(20);
         run.kill(&victim);
